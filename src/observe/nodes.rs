@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use super::sampled::{self, ProbeContext, ProbeOptions};
 use super::valkey::{Probe, ProbeLimits};
 use super::{addresses, certificates, functions};
-use crate::model::history::UNREACHABLE_MS;
+use crate::model::history::UNREACHABLE;
 use crate::model::node::one_per_peer_list;
 use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::pod::running_pods_by_address;
@@ -74,7 +74,7 @@ pub(super) async fn probe_members(
         },
     };
     let long_unreachable =
-        history.unreachable_since.keys().filter(|uid| history.unreachable_for_ms(uid, now) >= UNREACHABLE_MS);
+        history.unreachable_since.keys().filter(|uid| history.unreachable_for(uid, now) >= UNREACHABLE);
     let context = ProbeContext {
         now,
         shards: &ShardMembership::new(pods.values(), spec.copies()),

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::kubernetes::STARTUP_REASONS;
 use crate::kubernetes::watch::triggers::owning_cluster;
-use crate::model::pod::START_GRACE_MS;
+use crate::model::pod::START_GRACE;
 use crate::model::transfer::{
     Follow, JournalContact, JournalTurn, TransferKind, TransferPod, TransferProgress, TransferResult,
     TransferState, Transfers,
@@ -91,7 +91,7 @@ where
 
 fn observed_transfer(pod: &Pod, now: Moment) -> Option<TransferPod> {
     let status = pod.status.clone().unwrap_or_default();
-    let age_ms = pod.creation_timestamp().map_or(0, |at| now.since(Moment(at.0.as_millisecond())));
+    let age = pod.creation_timestamp().map_or_default(|at| now.duration_since(Moment(at.0.as_millisecond())));
     Some(TransferPod {
         uid: PodUid::new(pod.uid()?),
         task: pod.annotations().get(labels::TASK).and_then(|json| serde_json::from_str(json).ok()),
@@ -99,11 +99,11 @@ fn observed_transfer(pod: &Pod, now: Moment) -> Option<TransferPod> {
         worker: pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).map(WorkerName::new),
         ip: status.pod_ip.as_deref().and_then(|ip| ip.parse().ok()),
         terminating: pod.metadata.deletion_timestamp.is_some(),
-        state: transfer_state(&pod.name_any(), &status, age_ms),
+        state: transfer_state(&pod.name_any(), &status, age),
     })
 }
 
-fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState {
+fn transfer_state(name: &str, status: &PodStatus, age: Duration) -> TransferState {
     let mut containers = status.container_statuses.iter().flatten();
     let container = containers.find(|container| container.name == TRANSFER).and_then(|c| c.state.clone());
     let container = container.unwrap_or_default();
@@ -131,7 +131,7 @@ fn transfer_state(name: &str, status: &PodStatus, age_ms: i64) -> TransferState 
     // A timeout is needed because volume mount failures only appear in events.
     let slow_start =
         || format!("it is still being created after 5 minutes; kubectl describe pod {name} shows why");
-    let problem = problem.or_else(|| (age_ms > START_GRACE_MS).then(slow_start));
+    let problem = problem.or_else(|| (age > START_GRACE).then(slow_start));
     TransferState::Pending(problem.map(|problem| format!("Pod {name} cannot start: {problem}")))
 }
 
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     fn state_of(status: Value) -> TransferState {
-        transfer_state("p", &serde_json::from_value(status).unwrap(), 0)
+        transfer_state("p", &serde_json::from_value(status).unwrap(), Duration::ZERO)
     }
 
     fn container(state: &Value) -> Value {
@@ -214,7 +214,7 @@ mod tests {
             let message = format!("0/3 nodes are available: {cause}. preemption: 0/3 nodes are available.");
             let condition = json!({ "type": "PodScheduled", "status": "False", "message": message });
             let status = serde_json::from_value(json!({ "conditions": [condition] })).unwrap();
-            let TransferState::Pending(Some(why)) = transfer_state("p", &status, 0) else {
+            let TransferState::Pending(Some(why)) = transfer_state("p", &status, Duration::ZERO) else {
                 panic!("{cause}")
             };
             assert!(why.contains(&format!("{cause}; {advice}")) && !why.contains("preemption"), "{why}");
@@ -225,7 +225,7 @@ mod tests {
     fn reports_pending_pod_only_when_stuck() {
         let waiting = |reason| state_of(container(&json!({ "waiting": { "reason": reason } })));
         assert_eq!(waiting("ContainerCreating"), TransferState::Pending(None));
-        let slow_start = transfer_state("p", &PodStatus::default(), START_GRACE_MS + 1);
+        let slow_start = transfer_state("p", &PodStatus::default(), START_GRACE + Duration::from_millis(1));
         assert!(
             matches!(slow_start, TransferState::Pending(Some(why)) if why.contains("kubectl describe pod p"))
         );

@@ -4,11 +4,12 @@
 //! neither expires nor evicts keys by itself, so that holds whatever the clients do.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backoff::doubled_delay;
+use super::backoff::Backoff;
 use super::copy_sample::{CopySample, KeyDifference};
 use super::ids::{Moment, NodeId, PodName, Shard};
 use super::plan::Outcome;
@@ -18,11 +19,9 @@ use super::step::{NodeStep, Step};
 /// How many comparisons in a row must find a difference: the first, and two that confirm it.
 pub const COMPARISONS_TO_CONFIRM: usize = 3;
 
-/// The delay after an inconclusive comparison, in milliseconds. It doubles with each further one, because every attempt
-/// may pause writes.
-const FIRST_DELAY_MS: i64 = 1_000;
-/// The longest delay after an inconclusive comparison, in milliseconds.
-const LONGEST_DELAY_MS: i64 = 300_000;
+/// The delay after inconclusive comparisons. It grows because every attempt may pause writes.
+const BACKOFF: Backoff =
+    Backoff { threshold: 0, initial: Duration::from_secs(1), max: Duration::from_mins(5) };
 
 /// The results of comparing a primary with its replicas.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -165,8 +164,7 @@ impl ComparisonHistory {
                 }
             }
             Outcome::Stale(_) | Outcome::Failed(_) => {
-                let delay_ms = doubled_delay(FIRST_DELAY_MS, entry.inconclusive, LONGEST_DELAY_MS);
-                entry.retry_at = Some(now.plus_ms(delay_ms));
+                entry.retry_at = Some(now + BACKOFF.delay(entry.inconclusive));
                 entry.inconclusive = entry.inconclusive.saturating_add(1);
             }
         }

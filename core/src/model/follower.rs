@@ -3,6 +3,8 @@
 //! No single reading changes a verdict for the worse. A burst of writes, a fork or a slow command delays a follower for
 //! a moment, so only time between consecutive readings counts.
 
+use std::time::Duration;
+
 use super::ids::Moment;
 use super::offset_log::Lag;
 
@@ -10,11 +12,11 @@ use super::offset_log::Lag;
 const CAUGHT_UP_MS: i64 = 1_000;
 /// The least lag of a lagging follower, in milliseconds.
 const LAGGING_MS: i64 = 3_000;
-/// How long a follower must fail to catch up before it is lagging, in milliseconds.
-const LAGGING_AFTER_MS: i64 = 5_000;
-/// The most time that counts between two readings, in milliseconds. Passes are at most 2 s apart while a follower is
-/// behind, so a longer gap means that the operator or a node has stalled.
-const MAX_GAP_MS: i64 = 2_500;
+/// How long a follower must fail to catch up before it is lagging.
+const LAGGING_AFTER: Duration = Duration::from_secs(5);
+/// The most time that counts between two readings. Passes are at most 2 s apart while a follower is behind, so a longer
+/// gap means that the operator or a node has stalled.
+const MAX_GAP: Duration = Duration::from_millis(2500);
 
 /// The verdict on a follower, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -74,15 +76,15 @@ pub struct Follower {
     /// The number of the primary's forks when the follower was first seen or last caught up.
     pub forks_before: u64,
     read_at: Moment,
-    /// For how long it has not caught up, in milliseconds.
-    behind_ms: i64,
+    /// For how long it has not caught up.
+    behind_for: Duration,
     trial: Trial,
 }
 
 /// A period in which a follower that is behind has to gain on its primary.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Trial {
-    elapsed_ms: i64,
+    elapsed: Duration,
     /// The lag at its start, in bytes.
     bytes: u64,
 }
@@ -97,8 +99,8 @@ impl Follower {
             lag: reading.lag,
             forks_before: reading.forks,
             read_at: reading.at,
-            behind_ms: 0,
-            trial: Trial { elapsed_ms: 0, bytes: reading.lag.bytes },
+            behind_for: Duration::ZERO,
+            trial: Trial { elapsed: Duration::ZERO, bytes: reading.lag.bytes },
         }
     }
 
@@ -107,53 +109,48 @@ impl Follower {
         self.standing == Standing::InSync && self.connection == Connection::Up && self.lag.ms < CAUGHT_UP_MS
     }
 
-    /// Returns for how many milliseconds it has been behind without an excuse, or since it last gained on its primary.
-    pub fn unexcused_ms(&self) -> i64 {
-        self.trial.elapsed_ms
+    /// Returns how long it has been behind without an excuse, or since it last gained on its primary.
+    pub fn unexcused(&self) -> Duration {
+        self.trial.elapsed
     }
 
-    /// Returns the record after another reading. The follower is stuck if it does not reduce its lag by a tenth within
-    /// `trial_ms` milliseconds.
+    /// Returns the record after another reading. A follower that does not cut its lag by a tenth in `limit` is stuck.
     #[must_use]
-    pub fn after(&self, reading: &Reading, trial_ms: i64) -> Self {
+    pub fn after(&self, reading: &Reading, limit: Duration) -> Self {
         let caught_up = Self::new(Standing::InSync, reading);
         if caught_up.is_caught_up() && (self.standing == Standing::InSync || !reading.may_lag_more) {
             return caught_up;
         }
-        let elapsed_ms = if self.is_caught_up() { 0 } else { reading.at.since(self.read_at).min(MAX_GAP_MS) };
-        let behind_ms = self.behind_ms + elapsed_ms;
-        let mut trial = Trial { elapsed_ms: self.trial.elapsed_ms + elapsed_ms, ..self.trial };
+        let gap = reading.at.duration_since(self.read_at).min(MAX_GAP);
+        let elapsed = if self.is_caught_up() { Duration::ZERO } else { gap };
+        let behind_for = self.behind_for + elapsed;
+        let mut trial = Trial { elapsed: self.trial.elapsed + elapsed, ..self.trial };
         // The offset that a follower reports during a full sync may belong to another stream.
-        if self.connection == Connection::Down && self.trial.elapsed_ms == 0 {
+        if self.connection == Connection::Down && self.trial.elapsed.is_zero() {
             trial.bytes = trial.bytes.max(reading.lag.bytes);
         }
-        let has_gained = trial.elapsed_ms >= trial_ms
+        let has_gained = trial.elapsed >= limit
             && reading.connection == Connection::Up
             && reading.lag.bytes < trial.bytes - trial.bytes / 10;
         if self.is_caught_up() || reading.is_excused || has_gained {
             trial = caught_up.trial;
         }
         let is_far_behind = reading.connection == Connection::Stalled || reading.lag.ms >= LAGGING_MS;
-        let standing = if trial.elapsed_ms >= trial_ms {
+        let standing = if trial.elapsed >= limit {
             Standing::Stuck
         } else if reading.connection == Connection::Down {
             Standing::Joining
-        } else if self.standing == Standing::InSync && behind_ms >= LAGGING_AFTER_MS && is_far_behind {
+        } else if self.standing == Standing::InSync && behind_for >= LAGGING_AFTER && is_far_behind {
             Standing::Lagging
         } else {
             Standing::InSync
         };
         // A lag of a second or two is no reason to move a follower that still counts as in sync.
         if self.standing == Standing::InSync && standing == Standing::Stuck && !is_far_behind {
-            return Self { behind_ms, ..caught_up };
+            return Self { behind_for, ..caught_up };
         }
-        Self {
-            standing: standing.max(self.standing),
-            forks_before: self.forks_before,
-            behind_ms,
-            trial,
-            ..caught_up
-        }
+        let standing = standing.max(self.standing);
+        Self { standing, forks_before: self.forks_before, behind_for, trial, ..caught_up }
     }
 }
 
@@ -178,7 +175,7 @@ mod tests {
         };
         let mut follower = Follower::new(Standing::InSync, &reading((0, "0")));
         let verdict = |reading: Reading| {
-            follower = follower.after(&reading, 8_000);
+            follower = follower.after(&reading, Duration::from_secs(8));
             format!("{:?}", follower.standing).remove(0)
         };
         (1..).zip(readings.split(' ')).map(reading).map(verdict).collect()

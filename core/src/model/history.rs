@@ -26,20 +26,19 @@ use super::stalls::Stalls;
 use super::step::{FailoverBasis, NodeStep, Step, StepKind};
 use super::worker::NodeLocation;
 
-/// How long a forced failover may take to become visible, in milliseconds. A second attempt would
-/// restart the election, except on 8.0, where the replica replies OK and continues the first attempt.
-pub const FORCED_FAILOVER_MS: i64 = 1000;
+/// How long a forced failover may take to become visible. A second attempt would restart the election, except on 8.0,
+/// where the replica replies OK and continues the first attempt.
+pub const FORCED_FAILOVER: Duration = Duration::from_secs(1);
 
-/// How long a planned failover may take to become visible, in milliseconds.
-pub const HAND_OVER_MS: i64 = 5_000;
+/// How long a planned failover may take to become visible.
+pub const HAND_OVER: Duration = Duration::from_secs(5);
 
-/// How long a member must be unreachable before the operator gives up on it, in milliseconds. A
-/// ten-second outage must not force a large shard into a full sync.
-pub const UNREACHABLE_MS: i64 = 12_000;
+/// How long until an unreachable member is given up. A ten-second outage must not force a large shard into a full sync.
+pub const UNREACHABLE: Duration = Duration::from_secs(12);
 
-/// How long DNS caches may keep a deleted Pod's address, in milliseconds: up to 30 s in CoreDNS with
-/// kubeadm's defaults (`ttl 30`, `cache 30`), plus up to 30 s in a Java client.
-pub const DNS_CACHE_MS: i64 = 60_000;
+/// How long DNS caches may keep a deleted Pod's address: up to 30 s in CoreDNS with kubeadm's defaults (`ttl 30`,
+/// `cache 30`), plus up to 30 s in a Java client.
+pub const DNS_CACHE: Duration = Duration::from_mins(1);
 
 /// Delays moves to a worker whose capacity other workloads need, because every attempt starts and stops a Pod. The
 /// longest delay is reached at the seventh failure.
@@ -310,7 +309,7 @@ impl ObservationHistory {
     /// Returns the dead primaries whose forced failover is so recent that the election may still be
     /// running.
     pub fn recently_forced(&self, now: Moment) -> impl Iterator<Item = &NodeId> {
-        let recent = self.role_changes.iter().filter(move |c| now < c.at.plus_ms(FORCED_FAILOVER_MS));
+        let recent = self.role_changes.iter().filter(move |c| now < c.at + FORCED_FAILOVER);
         recent.filter_map(|c| c.dead.as_ref())
     }
 
@@ -360,7 +359,7 @@ impl ObservationHistory {
     /// Returns the planned failovers that may still be in progress. Node reports lag behind, and a
     /// second failover in the same election would compete for votes, so both could fail.
     pub fn recent_planned_failovers(&self, now: Moment) -> impl Iterator<Item = &RoleChange> {
-        self.role_changes.iter().filter(move |c| c.dead.is_none() && now < c.at.plus_ms(HAND_OVER_MS))
+        self.role_changes.iter().filter(move |c| c.dead.is_none() && now < c.at + HAND_OVER)
     }
 
     /// Returns the replication offset at which the replica was last seen in sync with this primary;
@@ -371,12 +370,12 @@ impl ObservationHistory {
 
     /// Whether clients may still have an address for this Pod name in a DNS cache.
     pub fn may_be_in_dns_cache(&self, name: &PodName, now: Moment) -> bool {
-        self.pod_names.get(name).is_some_and(|last| now.since(*last) < DNS_CACHE_MS)
+        self.pod_names.get(name).is_some_and(|last| now.duration_since(*last) < DNS_CACHE)
     }
 
-    /// Returns how long this Pod's node has been unreachable, in milliseconds.
-    pub fn unreachable_for_ms(&self, uid: &PodUid, now: Moment) -> i64 {
-        self.unreachable_since.elapsed_ms(uid, now).unwrap_or(0)
+    /// Returns how long this Pod's node has been unreachable.
+    pub fn unreachable_for(&self, uid: &PodUid, now: Moment) -> Duration {
+        self.unreachable_since.elapsed(uid, now).unwrap_or_default()
     }
 }
 

@@ -4,7 +4,7 @@
 //! same node IDs.
 
 use std::fmt;
-use std::ops::Add;
+use std::ops::{Add, Sub};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,6 +140,14 @@ impl Add<Duration> for Moment {
 
     fn add(self, duration: Duration) -> Moment {
         self.plus_ms(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
+    }
+}
+
+impl Sub<Duration> for Moment {
+    type Output = Moment;
+
+    fn sub(self, duration: Duration) -> Moment {
+        self.plus_ms(-i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
     }
 }
 

@@ -1,20 +1,11 @@
 //! Counts recurring trouble, so that each recurrence is remembered for longer.
 
-use super::backoff::doubled_delay;
+use super::backoff::Backoff;
 use super::ids::Moment;
 
 /// Trouble that returns within this many milliseconds belongs to the same incident. Connections take up to 2 s to
 /// recover, and do so one by one.
 const SAME_INCIDENT_MS: i64 = 3_000;
-
-/// How long to stay cautious after an incident.
-#[derive(Clone, Copy, Debug)]
-pub struct Probation {
-    /// The time after the first incident, in milliseconds. It doubles with each further one.
-    pub initial_ms: i64,
-    /// The longest time, in milliseconds.
-    pub max_ms: i64,
-}
 
 /// A series of incidents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -31,23 +22,22 @@ pub struct Incidents {
 
 impl Incidents {
     /// Records whether a lasting kind of trouble is present. It is one incident until it has been seen to end.
-    pub fn observe(&mut self, is_present: bool, now: Moment, probation: Probation) {
+    pub fn observe(&mut self, is_present: bool, now: Moment, probation: Backoff) {
         if is_present {
             self.record(now, probation);
         }
         self.is_ongoing = is_present;
     }
 
-    /// Records an occurrence of the trouble.
-    pub fn record(&mut self, now: Moment, probation: Probation) {
+    /// Records an occurrence of the trouble. `probation` says how long to stay cautious after each incident.
+    pub fn record(&mut self, now: Moment, probation: Backoff) {
         if self.is_forgotten(now) {
             self.count = 1;
         } else if !self.is_ongoing && now.since(self.last) >= SAME_INCIDENT_MS {
             self.count = self.count.saturating_add(1);
         }
         self.last = now;
-        self.probation_ends =
-            now.plus_ms(doubled_delay(probation.initial_ms, self.count - 1, probation.max_ms));
+        self.probation_ends = now + probation.delay(self.count);
     }
 
     /// Whether the probation is running.
@@ -68,13 +58,18 @@ impl Incidents {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    const PROBATION: Backoff =
+        Backoff { threshold: 1, initial: Duration::from_mins(1), max: Duration::from_mins(5) };
 
     #[test]
     fn probation_doubles_until_the_trouble_is_forgotten() {
         let mut incidents = Incidents::default();
         let probation_s = [0, 2, 30, 60, 90, 2000].map(|second| {
-            incidents.record(Moment(second * 1000), Probation { initial_ms: 60_000, max_ms: 300_000 });
+            incidents.record(Moment(second * 1000), PROBATION);
             incidents.probation_ends.since(incidents.last) / 1000
         });
         assert_eq!(probation_s, [60, 60, 120, 240, 300, 60]);
@@ -85,8 +80,7 @@ mod tests {
         let count = |observations: &[(i64, bool)]| {
             let mut incidents = Incidents::default();
             for (second, is_present) in observations {
-                let probation = Probation { initial_ms: 60_000, max_ms: 300_000 };
-                incidents.observe(*is_present, Moment(second * 1000), probation);
+                incidents.observe(*is_present, Moment(second * 1000), PROBATION);
             }
             incidents.count
         };

@@ -37,7 +37,7 @@ pub fn refusal_proves_stop(s: &Snapshot, node: RefusingNode<'_>) -> bool {
     match node {
         RefusingNode::WithPod => !may_be_firewall,
         RefusingNode::PodlessPrimary(id) => {
-            let lost_ms = s.history.lost_primaries.elapsed_ms(id, s.now).unwrap_or(0);
+            let lost_ms = s.history.lost_primaries.get(id).map_or(0, |since| s.now.since(*since));
             !may_be_firewall || lost_ms >= s.desired.minority_stops_after_ms()
         }
         RefusingNode::PodlessReplica => true,

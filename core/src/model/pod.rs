@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 use crate::model::rollout::PodResources;
 
-/// How long a scheduled Pod may take to start without a warning, in milliseconds. It allows for a first image pull.
-pub const START_GRACE_MS: i64 = 300_000;
+/// How long a scheduled Pod may take to start without a warning. It allows for a first image pull.
+pub const START_GRACE: Duration = Duration::from_mins(5);
 /// The reason of a [`PodProblem`] that only says what a Pod is waiting for.
 pub const SLOW_START: &str = "SlowStart";
 
@@ -165,7 +166,7 @@ impl Pod {
         self.phase == Phase::Pending
             && self.worker.is_some()
             && self.problem.as_ref().is_none_or(|problem| problem.reason == SLOW_START)
-            && now.since(self.created) <= START_GRACE_MS
+            && now.duration_since(self.created) <= START_GRACE
     }
 
     /// Returns the Pod's problem, unless it is merely [starting](Self::is_starting).

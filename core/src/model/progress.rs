@@ -5,13 +5,13 @@
 //! an advancing slot migration counts as progress in every pass.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::ids::Moment;
 use super::plan::{BlockReason, Plan};
 
-/// How long a plan item is remembered after it last appeared, in milliseconds. This exceeds the maximum
-/// backoff for a failed step.
-const RETENTION_MS: i64 = 60_000;
+/// How long a plan item is remembered after it last appeared. This exceeds the maximum backoff for a failed step.
+const RETENTION: Duration = Duration::from_mins(1);
 
 /// The pending items in recent plans.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -31,7 +31,7 @@ impl Progress {
         {
             *self = Self::default();
         }
-        self.items.retain(|_, seen| now.since(*seen) < RETENTION_MS);
+        self.items.retain(|_, seen| now.duration_since(*seen) < RETENTION);
         for item in items {
             if self.items.insert(item, now).is_none() {
                 self.last = Some((now, generation));
@@ -39,14 +39,12 @@ impl Progress {
         }
     }
 
-    /// Returns the milliseconds since the last progress, taking `plan` into account, or `None` if that
-    /// is less than `min_ms`.
-    pub fn stall_ms(&self, plan: &Plan, generation: i64, now: Moment, min_ms: i64) -> Option<i64> {
-        let (at, _) = self.last.filter(|(at, recorded_generation)| {
-            *recorded_generation == generation && now.since(*at) >= min_ms
-        })?;
-        let is_known = |item| self.items.get(&item).is_some_and(|seen| now.since(*seen) < RETENTION_MS);
-        pending_items(plan).all(is_known).then(|| now.since(at))
+    /// Returns the time since the last progress, taking `plan` into account, or `None` if that is less than `min`.
+    pub fn stalled_for(&self, plan: &Plan, generation: i64, now: Moment, min: Duration) -> Option<Duration> {
+        let (at, _) = self.last.filter(|(_, recorded_generation)| *recorded_generation == generation)?;
+        let stalled = now.duration_since(at);
+        let is_known = |item| self.items.get(&item).is_some_and(|seen| now.duration_since(*seen) < RETENTION);
+        (stalled >= min && pending_items(plan).all(is_known)).then_some(stalled)
     }
 }
 
@@ -72,7 +70,7 @@ mod tests {
 
     /// Records one plan per second, each with one of these waits, or with none for an empty string. Returns how
     /// many seconds the last plan has been stalled.
-    fn stall_s(waits: &[&str]) -> Option<i64> {
+    fn stall_s(waits: &[&str]) -> Option<u64> {
         let mut progress = Progress::default();
         let mut last = None;
         for (second, wait) in (0..).zip(waits) {
@@ -80,10 +78,10 @@ mod tests {
             if !wait.is_empty() {
                 plan.wait(None, Stage::Syncing, (*wait).to_owned());
             }
-            last = progress.stall_ms(&plan, 1, now, 0);
+            last = progress.stalled_for(&plan, 1, now, Duration::ZERO);
             progress.record(&plan, 1, now);
         }
-        last.map(|ms| ms / 1000)
+        last.map(|stalled| stalled.as_secs())
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! lost worker, so the standby decides: it compares the nodes that the leader has lost with those that it reaches.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::ids::{Moment, PodUid};
 use super::node::Observed;
@@ -12,12 +13,10 @@ use super::snapshot::Snapshot;
 
 /// How often the operator processes compare what they reach, in milliseconds.
 pub const COMPARISON_INTERVAL_MS: u64 = 5_000;
-/// How long a node must time out before a process counts as cut off from it, in milliseconds. A node that has failed
-/// is replaced well before that.
-const CUT_OFF_MS: i64 = 30_000;
-/// How long the Lease can list a Pod after it has returned, in milliseconds. That covers a pass, a comparison and a
-/// renewal.
-const LISTING_MS: i64 = 15_000;
+/// How long a node must time out before a process counts as cut off from it. A failed node is replaced much sooner.
+const CUT_OFF: Duration = Duration::from_secs(30);
+/// How long the Lease can list a Pod after it has returned. That covers a pass, a comparison and a renewal.
+const LISTING: Duration = Duration::from_secs(15);
 
 /// The running Pods, by whether one process reaches them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,7 +27,7 @@ pub struct Reach {
     reached: BTreeSet<PodUid>,
     /// Those that did not reply.
     unreached: BTreeSet<PodUid>,
-    /// When each last timed out, if that was within `LISTING_MS`.
+    /// When each last timed out, if that was within `LISTING`.
     timed_out_at: BTreeMap<PodUid, Moment>,
     /// Those of `unreached` that have been timing out for long. A refused connection does not count, because `Fast`
     /// takes it for a crash, and a new leader would not know of that failover.
@@ -41,9 +40,9 @@ impl Reach {
     pub fn after(&self, s: &Snapshot) -> Self {
         let mut reach = Self::default();
         for pod in s.kubernetes.pods.values().filter(|pod| pod.phase == Phase::Running) {
-            let (uid, timed_out_ms) = (&pod.uid, s.timed_out_for_ms(pod));
-            let timed_out_at = timed_out_ms.map(|_| s.now).or_else(|| self.timed_out_at.get(uid).copied());
-            let timed_out_at = timed_out_at.filter(|at| s.now.since(*at) < LISTING_MS);
+            let (uid, timed_out_for) = (&pod.uid, s.timed_out_for(pod));
+            let timed_out_at = timed_out_for.map(|_| s.now).or_else(|| self.timed_out_at.get(uid).copied());
+            let timed_out_at = timed_out_at.filter(|at| s.now.duration_since(*at) < LISTING);
             reach.timed_out_at.extend(timed_out_at.map(|at| (uid.clone(), at)));
             if pod.is_labelled_primary() {
                 reach.primaries.insert(uid.clone());
@@ -53,7 +52,7 @@ impl Reach {
             } else if timed_out_at.is_none() {
                 reach.reached.insert(uid.clone());
             }
-            if timed_out_ms.is_some_and(|ms| ms >= CUT_OFF_MS) {
+            if timed_out_for.is_some_and(|time| time >= CUT_OFF) {
                 reach.cut_off.insert(uid.clone());
             }
         }

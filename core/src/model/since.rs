@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 use super::ids::Moment;
 
@@ -19,9 +20,9 @@ impl<K: Ord + Clone> SinceMap<K> {
         self.0 = keys.into_iter().map(|key| (key.clone(), since(key))).collect();
     }
 
-    /// Returns for how many milliseconds the condition has held, or `None` if it does not hold.
-    pub fn elapsed_ms(&self, key: &K, now: Moment) -> Option<i64> {
-        self.0.get(key).map(|since| now.since(*since))
+    /// Returns how long the condition has held, or `None` if it does not hold.
+    pub fn elapsed(&self, key: &K, now: Moment) -> Option<Duration> {
+        self.0.get(key).map(|since| now.duration_since(*since))
     }
 }
 
@@ -54,8 +55,9 @@ mod tests {
         let mut map = SinceMap::default();
         map.update(&["a", "b"], Moment(1));
         map.update(&["a"], Moment(2));
-        assert_eq!(map.elapsed_ms(&"b", Moment(2)), None);
+        assert_eq!(map.elapsed(&"b", Moment(2)), None);
         map.update(&["a", "b"], Moment(3));
-        assert_eq!((map.elapsed_ms(&"a", Moment(5)), map.elapsed_ms(&"b", Moment(5))), (Some(4), Some(2)));
+        assert_eq!(map.elapsed(&"a", Moment(5)), Some(Duration::from_millis(4)));
+        assert_eq!(map.elapsed(&"b", Moment(5)), Some(Duration::from_millis(2)));
     }
 }

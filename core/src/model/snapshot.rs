@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::acl::{AppliedValues, Digest, SystemUserHashes};
 use super::addresses::external::{ExistingService, ServiceState, ServiceTarget};
@@ -18,7 +19,7 @@ use super::effective_spec::EffectiveSpec;
 use super::functions::Functions;
 use super::generated_secret::GeneratedSecret;
 use super::hand_over_request::HandOverRequest;
-use super::history::{ObservationHistory, UNREACHABLE_MS};
+use super::history::{ObservationHistory, UNREACHABLE};
 use super::ids::{Moment, NodeId, PodName, PodUid, Revision, Shard, WorkerName};
 use super::in_sync::InSyncSets;
 use super::leadership::LeadershipState;
@@ -42,11 +43,11 @@ use crate::model::worker::{NodeLocation, Worker};
 /// sent every 2 s, is then a second overdue.
 pub const API_UNRESPONSIVE_MS: i64 = 3000;
 
-/// The startup timeout for a Pod created only to relocate a member, in milliseconds, including the image pull.
-const MOVE_START_TIMEOUT_MS: i64 = 120_000;
-/// How long such a Pod's node may time out, in milliseconds. The move must fail before the Pod counts as missing, or it
-/// would get another Pod on the same worker.
-const MOVE_REPLY_TIMEOUT_MS: i64 = UNREACHABLE_MS * 3 / 4;
+/// The startup timeout for a Pod created only to relocate a member, including the image pull.
+const MOVE_START_TIMEOUT: Duration = Duration::from_mins(2);
+/// How long such a Pod's node may time out. The move must fail before the Pod counts as missing, or it would get
+/// another Pod on the same worker.
+const MOVE_REPLY_TIMEOUT: Duration = UNREACHABLE.saturating_mul(3).checked_div(4).unwrap();
 
 /// The planner's complete input, grouped by source.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -335,19 +336,19 @@ impl Snapshot {
         self.rewind()?.refill_to
     }
 
-    /// If the Pod's node has timed out in this pass, returns how long it has been unreachable, in milliseconds.
-    pub fn timed_out_for_ms(&self, pod: &Pod) -> Option<i64> {
+    /// If the Pod's node has timed out in this pass, returns how long it has been unreachable.
+    pub fn timed_out_for(&self, pod: &Pod) -> Option<Duration> {
         (self.valkey.nodes.get(&pod.uid)? == &Observed::Unreachable(ProbeFailure::Timeout))
-            .then(|| self.history.unreachable_for_ms(&pod.uid, self.now))
+            .then(|| self.history.unreachable_for(&pod.uid, self.now))
     }
 
     /// Whether the Pod was created to move a member, but is taking too long to start or to respond, or exited before
     /// the operator first wrote its readiness gate.
     pub fn is_failed_move(&self, pod: &Pod) -> bool {
         let has_failed = match pod.phase {
-            Phase::Pending => self.now.since(pod.created) >= MOVE_START_TIMEOUT_MS,
+            Phase::Pending => self.now.duration_since(pod.created) >= MOVE_START_TIMEOUT,
             Phase::Running => {
-                pod.gate.is_none() && self.timed_out_for_ms(pod).is_some_and(|ms| ms >= MOVE_REPLY_TIMEOUT_MS)
+                pod.gate.is_none() && self.timed_out_for(pod).is_some_and(|time| time >= MOVE_REPLY_TIMEOUT)
             }
             Phase::Finished { .. } => pod.gate.is_none(),
         };

@@ -1,15 +1,15 @@
 //! Key-by-key migrations that keep failing.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::failure::StepFailure;
 use super::ids::{Moment, Shard};
 use super::plan::Outcome;
 use super::step::{NodeStep, Step};
 
-/// How long a migration must keep failing to count as stalled, in milliseconds. A single timeout does
-/// not justify a rollback, which clients would notice.
-const STALLED_MS: i64 = 3000;
+/// How long a migration must keep failing to be stalled. One timeout does not justify a rollback, which clients notice.
+const STALLED: Duration = Duration::from_secs(3);
 
 /// Each migration's failures since its last success, keyed by source and target shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -47,7 +47,7 @@ impl Stalls {
     /// Returns the last failure of the migration between these shards, if it has stalled.
     pub fn stalled_failure(&self, source: Shard, target: Shard) -> Option<&StepFailure> {
         let failures = self.0.get(&(source, target))?;
-        (failures.last_at.since(failures.first_at) >= STALLED_MS).then_some(&failures.last)
+        (failures.last_at.duration_since(failures.first_at) >= STALLED).then_some(&failures.last)
     }
 
     /// Whether a migration from or to this shard has stalled.

@@ -2,15 +2,16 @@
 //! stopped responding or is known to be alive. It may be running a script, rejecting connections, or
 //! unreachable only from the operator.
 
+use std::time::Duration;
+
 use super::lockout::is_locked_out;
 use super::types::short_list;
 use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, Shard};
 use crate::plan::analysis::paths::serves_elsewhere;
 use crate::view::{ClusterView, Member};
 
-/// How long a primary may be unreachable before it is reported as missing, in milliseconds, unless
-/// other evidence shows earlier that it is dead.
-const BUSY_GRACE_MS: i64 = 5_000;
+/// How long a primary may be unreachable before it is reported as missing, unless it is known to be dead sooner.
+const BUSY_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns a message about the shards with busy primaries, if there are any.
 pub(super) fn busy_primaries_message(v: &ClusterView<'_>, without_primary: &[Shard]) -> Option<String> {
@@ -52,7 +53,7 @@ fn unresponsive_primaries<'v, 'a>(
 fn is_briefly_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let lists = v.peer_lists();
     let is_flagged_failing = |entry: Option<&Peer>| entry.is_some_and(|peer| peer.suspected || peer.failed);
-    v.snapshot.timed_out_for_ms(m.pod).is_some_and(|ms| ms < BUSY_GRACE_MS)
+    v.snapshot.timed_out_for(m.pod).is_some_and(|time| time < BUSY_GRACE)
         && missing_owner_at(v, m)
             .is_none_or(|id| lists.count_owners_if(id, is_flagged_failing) < lists.voters() / 2 + 1)
 }

@@ -1,29 +1,28 @@
 //! Problems with individual members: nodes that are unresponsive or unhealthy, and Pods that do not start.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::health::Health;
 use super::scheduler_messages::{advice_for_size, with_related_fields};
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
-use crate::model::pod::START_GRACE_MS;
+use crate::model::pod::START_GRACE;
 use crate::model::{Advice, Moment, Observed, Phase, Pod, ProbeFailure};
 use crate::plan::analysis::paths::{serves_elsewhere, workers_without_path};
 use crate::view::{ClusterView, Member};
 
-/// How long a node may be unhealthy, or a Pod may be unscheduled with no reason from Kubernetes, before it is
-/// reported, in milliseconds.
-const REPORT_GRACE_MS: i64 = 10_000;
+/// How long a node may be unhealthy, or a Pod may be unscheduled with no reason from Kubernetes, before it is reported.
+const REPORT_GRACE: Duration = Duration::from_secs(10);
 
-/// How long a replica that runs an older version than its primary may take to sync before it is
-/// reported, in milliseconds.
-const SYNC_GRACE_PERIOD_MS: i64 = 20_000;
+/// How long a replica that runs an older version than its primary may take to sync before it is reported.
+const SYNC_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
 /// Reports nodes that return `CLUSTERDOWN` even though no primary is missing.
 pub(super) fn cluster_down(health: &Health<'_, '_>) -> Option<Problem> {
     let s = health.view.snapshot;
     let is_overdue =
-        |uid| s.history.cluster_down_since.elapsed_ms(uid, s.now).is_some_and(|ms| ms > REPORT_GRACE_MS);
+        |uid| s.history.cluster_down_since.elapsed(uid, s.now).is_some_and(|time| time > REPORT_GRACE);
     let down =
         health.view.responding().filter(|(m, _)| is_overdue(&m.pod.uid)).map(|(m, _)| m.pod.name.to_string());
     let names: Vec<String> = down.collect();
@@ -60,7 +59,7 @@ pub(super) fn replicas_blocked_by_downgrade(view: &ClusterView<'_>) -> Option<Pr
             .history
             .version_behind_primary_since
             .get(id)
-            .is_some_and(|since| view.snapshot.now.since(*since) > SYNC_GRACE_PERIOD_MS)
+            .is_some_and(|since| view.snapshot.now.duration_since(*since) > SYNC_GRACE_PERIOD)
     };
     let replicas = view
         .responding()
@@ -84,7 +83,7 @@ pub(super) fn unresponsive_nodes(view: &ClusterView<'_>) -> Vec<Problem> {
     let mut pods_by_failure: BTreeMap<ProbeFailure, Vec<String>> = BTreeMap::new();
     let mut cut_off = Vec::new();
     let history = &view.snapshot.history;
-    let is_overdue = |since: &Moment| view.snapshot.now.since(*since) > REPORT_GRACE_MS;
+    let is_overdue = |since: &Moment| view.snapshot.now.duration_since(*since) > REPORT_GRACE;
     // A terminating node is expected to stop responding, but a busy one can neither hand over nor exit.
     let is_expected_to_respond =
         |m: &&Member<'_>| !m.pod.terminating || *m.observed == Observed::Unreachable(ProbeFailure::Busy);
@@ -198,9 +197,9 @@ fn is_for_optional_move(view: &ClusterView<'_>, pod: &Pod) -> bool {
 
 fn stuck_pod_problem(view: &ClusterView<'_>, pod: &Pod) -> Option<Problem> {
     let Some(problem) = &pod.problem else {
-        return (view.snapshot.now.since(pod.created) > REPORT_GRACE_MS).then(|| {
+        return (view.snapshot.now.duration_since(pod.created) > REPORT_GRACE).then(|| {
             let (name, namespace) = (&pod.name, &view.snapshot.desired.key.namespace);
-            let seconds = if pod.worker.is_some() { START_GRACE_MS } else { REPORT_GRACE_MS } / 1000;
+            let seconds = if pod.worker.is_some() { START_GRACE } else { REPORT_GRACE }.as_secs();
             let problem = format!("Pod {name} did not start within {seconds} s");
             let next = format!("to see why, run: kubectl describe pod {name} -n {namespace}");
             Problem::new(StatusReason::PodNotStarted, Advice::new(problem, next))

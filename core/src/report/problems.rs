@@ -2,6 +2,7 @@
 //! [`all_problems`], so a new problem is added there.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::backup_problems::{backup_failures, backup_notices};
 use super::balance::Unbalanced;
@@ -24,8 +25,8 @@ use crate::plan::analysis::faults::fault_warnings;
 use crate::resources::needs;
 use crate::view::ClusterView;
 
-/// How long a slot may appear unowned during a rebalancing round, in milliseconds.
-const UNOWNED_GRACE_MS: i64 = 1_000;
+/// How long a slot may appear unowned during a rebalancing round.
+const UNOWNED_GRACE: Duration = Duration::from_secs(1);
 
 /// Returns all problems, most severe first. Messages only change when the underlying state does.
 ///
@@ -155,8 +156,7 @@ fn is_only_rebalancing(health: &Health<'_, '_>) -> bool {
     let is_tolerated = |b: &Blocked| b.code == BlockReason::MigrationFailed || allows_ready(health.view, b);
     let s = health.view.snapshot;
     // The source may report a slot as gone before the target reports it as its own.
-    let is_within_grace =
-        s.history.slots_unowned_since.is_none_or(|since| s.now.since(since) < UNOWNED_GRACE_MS);
+    let is_within_grace = s.history.slots_unowned_since.is_none_or(|since| s.now < since + UNOWNED_GRACE);
     let is_rebalancing_stage = |stage| {
         matches!(stage, Stage::MovingSlots | Stage::Agreeing)
             || (stage == Stage::AssigningSlots && is_within_grace)

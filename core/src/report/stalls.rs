@@ -1,32 +1,31 @@
 //! Detects stalled reconciliation: steps that keep failing, and stages that take too long.
 
+use std::time::Duration;
+
 use super::failed_steps::{actionable_reason, failing_steps};
 use super::health::Health;
 use super::types::{Problem, short_list};
 use crate::api::StatusReason;
-use crate::model::pod::START_GRACE_MS;
+use crate::model::pod::START_GRACE;
 use crate::model::{Advice, BlockReason, NodeStep, Outcome, Shard, Stage, Step};
 use crate::plan::analysis::paths::separated_workers;
 use crate::view::ClusterView;
 
-/// How long steps may keep failing before they are reported, in milliseconds. This allows five
-/// attempts.
-const FAILURE_GRACE_MS: i64 = 15_000;
-/// How long most stages may last without progress, in seconds.
-const DEFAULT_TIMEOUT_S: i64 = 60;
-/// Stall timeout in seconds for stages that wait for a kubelet or DNS caches, which can take up to two
-/// minutes.
-const SLOW_STAGE_TIMEOUT_S: i64 = 180;
-/// Stall timeout in seconds while a node builds its search indexes, which cannot be estimated from the
-/// data size alone.
-const INDEXING_TIMEOUT_S: i64 = 3600;
+/// How long steps may keep failing before they are reported. This allows five attempts.
+const FAILURE_GRACE: Duration = Duration::from_secs(15);
+/// How long most stages may last without progress.
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
+/// Stall timeout for stages that wait for a kubelet or DNS caches, which can take up to two minutes.
+const SLOW_STAGE_TIMEOUT: Duration = Duration::from_mins(3);
+/// Stall timeout while a node builds its search indexes, which cannot be estimated from the data size alone.
+const INDEXING_TIMEOUT: Duration = Duration::from_hours(1);
 /// The slowest transfer rate that counts as normal, in bytes per second. This is 5% of what a node on two
 /// cores achieves with small values.
 const MIN_BYTES_PER_SECOND: u64 = 2_000_000;
 
 /// Reports a step that keeps failing and has no more specific status reason.
 pub(super) fn failing_step(health: &Health<'_, '_>) -> Option<Problem> {
-    stalled_for_s(health)?;
+    stalled_for(health)?;
     let failure = failing_steps(health).filter(|failure| actionable_reason(failure).is_none()).min()?;
     let message = format!("{} keeps failing: {}", failure.activity, failure.error);
     Some(Problem::new(StatusReason::StepFails, message))
@@ -47,54 +46,45 @@ pub(super) fn undone_step(v: &ClusterView<'_>) -> Option<Problem> {
 
 /// Reports a cluster whose reconciliation has made no progress for too long.
 pub(super) fn no_progress(health: &Health<'_, '_>) -> Option<Problem> {
-    let stalled_s = stalled_for_s(health)?;
+    let stalled = stalled_for(health)?;
     let cause = match separated_workers(health.view) {
-        Some((from, to)) if stalled_s >= DEFAULT_TIMEOUT_S => Advice::new(
+        Some((from, to)) if stalled >= DEFAULT_TIMEOUT => Advice::new(
             format!("nodes on worker {from} cannot reach worker {to}"),
             "check the network between these workers",
         ),
-        _ if stalled_s >= stall_timeout_s(health) => stall_cause(health)?,
+        _ if stalled >= stall_timeout(health) => stall_cause(health)?,
         _ => return None,
     };
     Some(Problem::new(StatusReason::NoProgress, cause.causing("No progress for longer than expected")))
 }
 
-/// Returns the seconds since the last progress; `None` until [`FAILURE_GRACE_MS`] has passed.
-fn stalled_for_s(health: &Health<'_, '_>) -> Option<i64> {
+/// Returns the time since the last progress; `None` until [`FAILURE_GRACE`] has passed.
+fn stalled_for(health: &Health<'_, '_>) -> Option<Duration> {
     let s = health.view.snapshot;
-    let ms = s.history.progress.stall_ms(health.plan, s.desired.generation, s.now, FAILURE_GRACE_MS)?;
-    Some(ms / 1000)
+    s.history.progress.stalled_for(health.plan, s.desired.generation, s.now, FAILURE_GRACE)
 }
 
-/// Returns the longest stall timeout among the current waits, in seconds.
-fn stall_timeout_s(health: &Health<'_, '_>) -> i64 {
+/// Returns the longest stall timeout among the current waits.
+fn stall_timeout(health: &Health<'_, '_>) -> Duration {
     let v = health.view;
     let largest_data_bytes =
         v.responding().filter_map(|(_, node)| node.memory).map(|memory| memory.data).max();
-    let transfer_s =
-        i64::try_from(largest_data_bytes.unwrap_or(0) / MIN_BYTES_PER_SECOND).unwrap_or(i64::MAX);
+    let transfer = Duration::from_secs(largest_data_bytes.unwrap_or(0) / MIN_BYTES_PER_SECOND);
     let is_indexing = v.responding().any(|(_, node)| node.modules.is_indexing);
     let stage_timeout = |stage| match stage {
-        Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_TIMEOUT_S,
-        Stage::Syncing | Stage::MovingSlots => transfer_s.saturating_add(2 * DEFAULT_TIMEOUT_S),
-        Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_STAGE_TIMEOUT_S,
+        Stage::Syncing | Stage::HandingOver if is_indexing => INDEXING_TIMEOUT,
+        Stage::Syncing | Stage::MovingSlots => transfer + 2 * DEFAULT_TIMEOUT,
+        Stage::AddingPods | Stage::LoadingCertificates | Stage::SwitchingEndpoints => SLOW_STAGE_TIMEOUT,
         // The restore Pod has its own timeouts, and an import waits indefinitely for its cutover.
-        Stage::Restoring => i64::MAX,
-        _ => DEFAULT_TIMEOUT_S,
+        Stage::Restoring => Duration::MAX,
+        _ => DEFAULT_TIMEOUT,
     };
-    let grace_s = v.snapshot.desired.template.grace_seconds().saturating_add(DEFAULT_TIMEOUT_S);
-    let termination_timeout = v.all_members().any(|m| m.pod.terminating).then_some(grace_s);
+    let grace = Duration::from_secs(v.snapshot.desired.template.grace_seconds().unsigned_abs());
+    let termination_timeout = v.all_members().any(|m| m.pod.terminating).then_some(grace + DEFAULT_TIMEOUT);
     let is_starting = v.all_members().any(|m| m.pod.is_starting(v.snapshot.now));
-    let start_timeout = is_starting.then_some(START_GRACE_MS / 1000 + DEFAULT_TIMEOUT_S);
-    health
-        .plan
-        .waiting
-        .iter()
-        .map(|waiting| stage_timeout(waiting.stage))
-        .chain(termination_timeout)
-        .chain(start_timeout)
-        .max()
-        .unwrap_or(DEFAULT_TIMEOUT_S)
+    let start_timeout = is_starting.then_some(START_GRACE + DEFAULT_TIMEOUT);
+    let stage_timeouts = health.plan.waiting.iter().map(|waiting| stage_timeout(waiting.stage));
+    stage_timeouts.chain(termination_timeout).chain(start_timeout).max().unwrap_or(DEFAULT_TIMEOUT)
 }
 
 /// Describes what is stalled, the affected Pods and a remedy.

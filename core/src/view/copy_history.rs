@@ -5,20 +5,20 @@
 //! writes that its successor lacks. A *hand-over* is a planned failover, which loses no writes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::model::full_sync::{CopyHistory, LastSeenPrimary, MeasuredSync, SyncAttempts};
-use crate::model::history::{HAND_OVER_MS, ObservationHistory, SyncRecord};
+use crate::model::history::{HAND_OVER, ObservationHistory, SyncRecord};
 use crate::model::ids::{Moment, NodeId, Shard};
 use crate::model::node::{NodeReport, Role, one_per_peer_list};
 use crate::model::peers::Peer;
 use crate::model::pod::{Phase, Pod, RoleLabel};
 use crate::model::snapshot::Snapshot;
 
-/// How long a replica must be disconnected from a running primary to count as behind, in milliseconds.
-/// A replica normally reconnects within a second.
-const BEHIND_AFTER_MS: i64 = 3_000;
-/// How long after the last sync failure an in-sync shard's failure count is reset, in milliseconds.
-const FAILURE_RESET_MS: i64 = 60_000;
+/// How long a replica must be disconnected from a running primary to count as behind. Most reconnect within a second.
+const BEHIND_AFTER: Duration = Duration::from_secs(3);
+/// How long after the last sync failure an in-sync shard's failure count is reset.
+const FAILURE_RESET: Duration = Duration::from_mins(1);
 
 /// The responsive members, by node ID.
 type Nodes<'a> = BTreeMap<&'a NodeId, (&'a Pod, &'a NodeReport)>;
@@ -113,7 +113,7 @@ fn record_sync_attempts(history: &mut CopyHistory, nodes: &Nodes<'_>, s: &Snapsh
         } else if replicas.iter().all(|node| is_synced_replica(node)) && !silent_shards.contains(&pod.shard) {
             attempts.expected = 0;
             attempts.members.retain(|id| nodes.contains_key(id));
-            if attempts.failures.count == 0 || now.since(attempts.failures.last) >= FAILURE_RESET_MS {
+            if attempts.failures.count == 0 || now.duration_since(attempts.failures.last) >= FAILURE_RESET {
                 (attempts.failures.count, attempts.overflows) = (0, syncs.overflows);
             }
         }
@@ -156,7 +156,7 @@ fn record_current_primaries(history: &mut CopyHistory, nodes: &Nodes<'_>, now: M
         }
         let requested_at = match before {
             Some(before) if before.hand_overs == node.hand_overs => {
-                before.requested_at.filter(|at| now.since(*at) <= HAND_OVER_MS)
+                before.requested_at.filter(|at| now.duration_since(*at) <= HAND_OVER)
             }
             Some(_) | None => (node.hand_overs > 0).then_some(now),
         };
@@ -240,7 +240,7 @@ fn record_lagging_replicas(
             continue;
         }
         let since = *history.unlinked_since.entry(node.id.clone()).or_insert(now);
-        if primary.syncs.receivers.contains(&pod.ip) || now.since(since) >= BEHIND_AFTER_MS {
+        if primary.syncs.receivers.contains(&pod.ip) || now.duration_since(since) >= BEHIND_AFTER {
             history.behind.insert(node.id.clone());
         }
     }

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::{
     ClusterView, addresses, comparison_history, copy_history, isolation_history, loaded_modules,
     loss_history, members_by_shard, memory_history, template_history, worker_history,
 };
-use crate::model::history::{DNS_CACHE_MS, DepartedNode, HAND_OVER_MS, ObservationHistory, SyncRecord};
+use crate::model::history::{DNS_CACHE, DepartedNode, HAND_OVER, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
 use crate::model::liveness::{RefusingNode, refusal_proves_stop};
 use crate::model::node::{NodeReport, Observed, ProbeFailure, Role, one_per_peer_list};
@@ -59,8 +60,8 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     record_pod_names(history, s);
     history.repeats.observe(circumstances_hash(s), s.now);
     template_history::record(&mut history.template_fallback, s);
-    let retention_ms = HAND_OVER_MS.max(vote_cooldown_ms(s));
-    history.role_changes.retain(|c| s.now < c.at.plus_ms(retention_ms));
+    let retention = HAND_OVER.max(vote_cooldown(s));
+    history.role_changes.retain(|c| s.now < c.at + retention);
 }
 
 /// Drops the entries for nodes that neither respond nor appear in any peer list.
@@ -115,7 +116,7 @@ fn record_replication(history: &mut ObservationHistory, s: &Snapshot, reports: &
 /// Pods are deleted.
 ///
 /// An entry is dropped when the node responds as a member again, its address refuses connections, or its worker is
-/// removed. It is also dropped if the node is still unresponsive `PROBE_AFTER_RETURN_MS` after its worker returned.
+/// removed. It is also dropped if the node is still unresponsive `PROBE_AFTER_RETURN` after its worker returned.
 fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports: &[&NodeReport]) {
     let is_lost = |worker: &WorkerName| s.kubernetes.workers.get(worker).is_some_and(Worker::is_given_up);
     for (id, worker) in history.node_workers.iter().filter(|(_, worker)| is_lost(worker)) {
@@ -140,20 +141,18 @@ fn record_departed_nodes(history: &mut ObservationHistory, s: &Snapshot, reports
         let may_run = match s.valkey.podless_nodes.get(id) {
             Some(Observed::Reported(_)) => true,
             Some(Observed::Unreachable(ProbeFailure::Refused)) if is_refusal_proof => false,
-            _ => node.worker_back_at.is_none_or(|at| s.now.since(at) < PROBE_AFTER_RETURN_MS),
+            _ => node.worker_back_at.is_none_or(|at| s.now.duration_since(at) < PROBE_AFTER_RETURN),
         };
         let is_member = s.valkey.nodes.values().filter_map(Observed::reported).any(|member| member.id == *id);
         may_run && !is_member && s.kubernetes.workers.contains_key(&node.worker)
     });
 }
 
-/// How long to keep probing a worker's former nodes after the worker returns, in milliseconds. Its Pod
-/// network may recover later than its kubelet.
-const PROBE_AFTER_RETURN_MS: i64 = 60_000;
+/// How long to keep probing a returned worker's former nodes. Its Pod network may recover later than its kubelet.
+const PROBE_AFTER_RETURN: Duration = Duration::from_mins(1);
 
-/// The maximum time from a network partition to the next pass, in milliseconds, even if the previous
-/// pass had to wait for unreachable nodes.
-const MAX_LOSS_DETECTION_MS: i64 = 10_000;
+/// The maximum time from a network partition to the next pass, even if the previous one waited for unreachable nodes.
+const MAX_LOSS_DETECTION: Duration = Duration::from_secs(10);
 
 /// Records the highest epoch at the time a primary is lost, and whether a slot migration may have been running.
 ///
@@ -171,7 +170,7 @@ fn record_epoch_before_loss(history: &mut ObservationHistory, s: &Snapshot, repo
         (history.epoch_before_loss, history.was_migrating_at_loss) = (None, false);
     } else if has_new_loss || history.epoch_before_loss.is_none() {
         history.was_migrating_at_loss |=
-            history.migrating_at.is_some_and(|at| s.now.since(at) < MAX_LOSS_DETECTION_MS);
+            history.migrating_at.is_some_and(|at| s.now < at + MAX_LOSS_DETECTION);
         let peers = one_per_peer_list(reports.iter().copied()).flat_map(|node| node.peers.values());
         history.epoch_before_loss =
             peers.map(|peer| peer.epoch).chain(reports.iter().map(|node| node.epoch)).max();
@@ -261,16 +260,15 @@ fn record_given_up_prestarts(history: &mut ObservationHistory, s: &Snapshot) {
 /// Records recently used Pod names, which clients may have in their DNS caches. This only matters if nodes announce
 /// hostnames.
 fn record_pod_names(history: &mut ObservationHistory, s: &Snapshot) {
-    history.pod_names.retain(|_, last| s.now.since(*last) < DNS_CACHE_MS);
+    history.pod_names.retain(|_, last| s.now.duration_since(*last) < DNS_CACHE);
     if s.desired.host_names.is_some() {
         history.pod_names.extend(s.kubernetes.pods.keys().map(|name| (name.clone(), s.now)));
     }
 }
 
-/// Returns how long Valkey versions before 8.1 refuse to vote again for a shard after a failover, in
-/// milliseconds.
-fn vote_cooldown_ms(s: &Snapshot) -> i64 {
-    2 * i64::from(s.desired.node_timeout_ms())
+/// Returns how long Valkey versions before 8.1 refuse to vote again for a shard after a failover.
+fn vote_cooldown(s: &Snapshot) -> Duration {
+    2 * Duration::from_millis(s.desired.node_timeout_ms().into())
 }
 
 /// Returns the IDs and addresses of nodes whose Pod is gone and whose lost worker has returned. Such a node may still
@@ -295,7 +293,7 @@ pub fn shards_in_vote_cooldown(v: &ClusterView<'_>) -> BTreeSet<Shard> {
     let has_old_version = v.responding().any(|(_, n)| n.version < Version::new(8, 1, 0));
     // A role change without a `dead` primary is a planned failover.
     let recent = v.snapshot.history.role_changes.iter().filter(|c| has_old_version && c.dead.is_none());
-    recent.filter(|c| v.snapshot.now < c.at.plus_ms(vote_cooldown_ms(v.snapshot))).map(|c| c.shard).collect()
+    recent.filter(|c| v.snapshot.now < c.at + vote_cooldown(v.snapshot)).map(|c| c.shard).collect()
 }
 
 /// Hashes the spec generation and the state of backups, restores, Pods and nodes. While the hash stays the same, a step

@@ -1,28 +1,31 @@
 //! Measures replication lag, by comparing each follower's offset with its primary's offsets over time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::member::{Member, is_connected_to, primary_of};
+use crate::model::backoff::Backoff;
 use crate::model::follower::{Connection, Follower, Reading, Standing};
 use crate::model::full_sync::SyncAttempts;
-use crate::model::incidents::{Incidents, Probation};
+use crate::model::incidents::Incidents;
 use crate::model::lag::{LagHistory, LostInFailover, ShardLag};
 use crate::model::offset_log::{OffsetLog, OffsetSample};
 use crate::model::transfer::JournalContact;
 use crate::model::transfer::journal::JournalReport;
 use crate::model::{LeadershipState, NodeId, NodeReport, Peer, PodUid, Shard, Snapshot};
 
-/// How long a replica may fail to gain on its primary, in milliseconds. Moving it costs a full sync.
-const REPLICA_TRIAL_MS: i64 = 30_000;
-/// How long the journal Pod may fail to gain on a primary, in milliseconds. Moving it is cheap, and `WAITAOF` waits.
-const JOURNAL_TRIAL_MS: i64 = 15_000;
-/// The greatest age of a responsive journal Pod's report, in milliseconds: it is fetched once a second.
-const JOURNAL_REPORT_AGE_MS: i64 = 3_000;
-/// The wait before the next move when a replica gets stuck again: 2 minutes after the second time, and then up to
-/// about 4 hours.
-const MOVE_BACKOFF: Probation = Probation { initial_ms: 60_000, max_ms: 256 * 60_000 };
+/// How long a replica may fail to gain on its primary. Moving it costs a full sync.
+const REPLICA_TRIAL: Duration = Duration::from_secs(30);
+/// How long the journal Pod may fail to gain on a primary. Moving it is cheap, and `WAITAOF` waits.
+const JOURNAL_TRIAL: Duration = Duration::from_secs(15);
+/// The greatest age of a responsive journal Pod's report: it is fetched once a second.
+const JOURNAL_REPORT_AGE: Duration = Duration::from_secs(3);
+/// The wait before the next move when a replica gets stuck again: 2 minutes after the second time, up to about 4 hours.
+const MOVE_BACKOFF: Backoff =
+    Backoff { threshold: 1, initial: Duration::from_mins(1), max: Duration::from_mins(256) };
 /// The same wait for the journal Pod: 30 seconds after the second time, and then up to 16 minutes.
-const JOURNAL_MOVE_BACKOFF: Probation = Probation { initial_ms: 15_000, max_ms: 16 * 60_000 };
+const JOURNAL_MOVE_BACKOFF: Backoff =
+    Backoff { threshold: 1, initial: Duration::from_secs(15), max: Duration::from_mins(16) };
 /// A failover has lost writes if the successor lagged by this many milliseconds. Offsets are sampled every second, so
 /// an unreported loss is at most a second more.
 const REPORTED_LOSS_MS: i64 = 500;
@@ -168,7 +171,7 @@ impl ShardLag {
         // The readiness gate is the verdict of earlier passes, also of those before an operator restart.
         let presumed = if member.is_in_service() { Standing::InSync } else { Standing::Joining };
         let before = earlier.unwrap_or_else(|| Follower::new(presumed, &reading));
-        let after = before.after(&reading, REPLICA_TRIAL_MS);
+        let after = before.after(&reading, REPLICA_TRIAL);
         // A relocation that leads to a bad path has its own backoff, and must not delay the way back.
         let is_relocated = member.pod.placement.replaces.is_some();
         if after.standing == Standing::Stuck && before.standing != Standing::Stuck && !is_relocated {
@@ -194,7 +197,7 @@ impl ShardLag {
             at: s.now,
             connection: if is_followed { Connection::Up } else { Connection::Down },
             offset,
-            lag: self.log.lag(offset, s.now.plus_ms(-JOURNAL_REPORT_AGE_MS)),
+            lag: self.log.lag(offset, s.now - JOURNAL_REPORT_AGE),
             may_lag_more: false,
             is_excused: report.problem.is_some() || !primary.admits_journal() || (is_followed && is_busy),
             forks: primary.syncs.forks,
@@ -221,7 +224,7 @@ impl ShardLag {
 
     fn judge_journal(&mut self, reading: &Reading) {
         let before = self.journal.unwrap_or_else(|| Follower::new(Standing::Joining, reading));
-        self.journal = Some(before.after(reading, JOURNAL_TRIAL_MS));
+        self.journal = Some(before.after(reading, JOURNAL_TRIAL));
     }
 }
 

@@ -4,7 +4,7 @@
 //! Only the Pods of current and former primaries have a role label.
 
 use super::copy_history::was_promoted;
-use crate::model::history::{ObservationHistory, UNREACHABLE_MS};
+use crate::model::history::{ObservationHistory, UNREACHABLE};
 use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};
 use crate::model::node::one_per_peer_list;
 use crate::model::pod::RoleLabel;
@@ -162,7 +162,7 @@ fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lis
             absence.rejoined_at.is_some() || (is_back && absence.was_replaced && failure.is_some())
         };
         absence.rejoined_at = is_out_of_reach.then(|| absence.rejoined_at.unwrap_or(s.now));
-        let is_overdue = absence.rejoined_at.is_some_and(|at| s.now.since(at) >= UNREACHABLE_MS);
+        let is_overdue = absence.rejoined_at.is_some_and(|at| s.now.duration_since(at) >= UNREACHABLE);
         if (refuses && (is_back || s.history.safety.departed.contains_key(id))) || is_overdue {
             losses.recent_losses.extend(absence.record_loss(LossExtent::Unknown, &Slots::none(), s.now));
         }

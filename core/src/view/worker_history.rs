@@ -5,20 +5,22 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use crate::model::backoff::Backoff;
 use crate::model::follower::Standing;
 use crate::model::history::ObservationHistory;
-use crate::model::incidents::Probation;
 use crate::model::lag::LagHistory;
 use crate::model::transfer::JournalContact;
 use crate::model::{Moment, Phase, Pod, Snapshot, WorkerName};
 
 /// How long a worker counts as unreliable: 2 minutes at first, and up to 32.
-const PROBATION: Probation = Probation { initial_ms: 120_000, max_ms: 32 * 60_000 };
+const PROBATION: Backoff =
+    Backoff { threshold: 1, initial: Duration::from_mins(2), max: Duration::from_mins(32) };
 
-/// A journal Pod that exits after it has failed to read a primary for this many milliseconds counts against its
-/// worker. It exits after 8 s if it reaches no node at all.
-const JOURNAL_UNREAD_MS: i64 = 4_000;
+/// A journal Pod that exits after it has failed to read a primary for this long counts against its worker.
+/// It exits after 8 s if it reaches no node at all.
+const JOURNAL_UNREAD: Duration = Duration::from_secs(4);
 
 /// How soon a connected operator has reached the API server after it loses a primary, in milliseconds. It then reads
 /// the Lease every 250 ms.
@@ -94,7 +96,7 @@ fn failing_journal_worker<'a>(lag: &'a LagHistory, s: &'a Snapshot) -> Option<&'
     let earlier = &s.history.lag;
     if earlier.journal_pod != lag.journal_pod {
         let mut progress = earlier.shards.values().filter_map(|shard| shard.journal);
-        let was_unread = progress.any(|journal| journal.unexcused_ms() >= JOURNAL_UNREAD_MS);
+        let was_unread = progress.any(|journal| journal.unexcused() >= JOURNAL_UNREAD);
         return earlier.journal_pod.as_ref().filter(|_| was_unread).map(|(_, worker)| worker);
     }
     let is_silent =

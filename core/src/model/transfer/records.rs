@@ -1,6 +1,7 @@
 //! Backup and restore state that is recorded in the status for later reconciliations.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,10 +13,10 @@ use crate::model::backoff::doubled_delay;
 use crate::model::balance::Layout;
 use crate::model::ids::{Fingerprint, Moment, Shard};
 
-/// Delay after a failed run, in milliseconds. It doubles with each further failure.
-const FIRST_DELAY_MS: i64 = 10_000;
-/// Longest delay after a failed run, in milliseconds.
-const LONGEST_DELAY_MS: i64 = 600_000;
+/// Delay after a failed run. It doubles with each further failure.
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+/// Longest delay after a failed run.
+const LONGEST_DELAY: Duration = Duration::from_mins(10);
 
 /// A transfer's last finished run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -34,14 +35,14 @@ impl LastRun {
     /// Returns when to retry a failed run, or `None` after a success. A spec change triggers an
     /// immediate retry.
     pub fn retry_at(&self, generation: i64) -> Option<Moment> {
-        let delay = doubled_delay(FIRST_DELAY_MS, self.failures.checked_sub(1)?, LONGEST_DELAY_MS);
-        Some(self.ended.plus_ms(if generation == self.generation { delay } else { 0 }))
+        let delay = doubled_delay(FIRST_DELAY, self.failures.checked_sub(1)?, LONGEST_DELAY);
+        Some(if generation == self.generation { self.ended + delay } else { self.ended })
     }
 
     /// Returns when a failed run is retried even if its cause does not appear to be fixed, or `None` after a
     /// success.
     pub fn retry_deadline(&self) -> Option<Moment> {
-        (self.failures > 0).then(|| self.ended.plus_ms(LONGEST_DELAY_MS))
+        (self.failures > 0).then(|| self.ended + LONGEST_DELAY)
     }
 }
 

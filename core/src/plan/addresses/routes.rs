@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::{Holder, Route};
@@ -16,8 +17,8 @@ use crate::plan::analysis::shards::has_slots;
 use crate::resources::addresses::services::{publishes_unready, service_name};
 use crate::view::{ClusterView, Member};
 
-/// How long a member may be unresponsive before its address is routed to another member, in milliseconds.
-const UNRESPONSIVE_MS: i64 = 1000;
+/// How long a member may be unresponsive before its address is routed to another member.
+const UNRESPONSIVE: Duration = Duration::from_secs(1);
 
 pub(crate) fn route_services(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -209,7 +210,7 @@ fn can_serve(v: &ClusterView<'_>, member: &Member<'_>) -> bool {
         Observed::Unreachable(ProbeFailure::Refused) => false,
         Observed::Unreachable(_) | Observed::NotProbed => {
             let is_brief_outage =
-                v.snapshot.history.unreachable_for_ms(&member.pod.uid, v.snapshot.now) < UNRESPONSIVE_MS;
+                v.snapshot.history.unreachable_for(&member.pod.uid, v.snapshot.now) < UNRESPONSIVE;
             member.pod.phase == Phase::Running && (is_brief_outage || v.is_alive(member))
         }
     }

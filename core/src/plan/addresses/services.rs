@@ -1,6 +1,8 @@
 //! Per-node Services and the primary Service: creates them once the cluster may be exposed, and removes them
 //! when no node redirects clients to them any more. Also reports what blocks external access.
 
+use std::time::Duration;
+
 use crate::model::addresses::Route;
 use crate::model::addresses::external::{
     ExistingService, KnownAddress, ServiceKind, ServiceState, ServiceTarget,
@@ -15,10 +17,9 @@ use crate::resources::addresses::external::has_external_services;
 use crate::resources::addresses::services::service_name;
 use crate::view::ClusterView;
 
-/// How long to retry recreating a deleted Service with its previous address before accepting a new one,
-/// in milliseconds. The API server usually releases the address within milliseconds, but takes longer
-/// under load.
-const IP_RELEASE_TIMEOUT_MS: i64 = 30_000;
+/// How long to retry recreating a deleted Service with its previous address before accepting a new one. The API server
+/// usually releases the address within milliseconds, but takes longer under load.
+const IP_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn apply_node_services(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -91,9 +92,8 @@ fn write_service(
             let route = last_known.map(|(_, route)| route.clone()).or_else(|| initial_route(v, target));
             let node_port =
                 announced_port(v, target, route.as_ref()).filter(|_| kind == ServiceKind::NodePort);
-            let missing_ms =
-                history.missing_since.get(&target).map_or(0, |since| v.snapshot.now.since(*since));
-            let waits_for_release = missing_ms < IP_RELEASE_TIMEOUT_MS;
+            let missing_since = history.missing_since.get(&target);
+            let waits_for_release = missing_since.is_none_or(|at| v.snapshot.now < *at + IP_RELEASE_TIMEOUT);
             let previous_address =
                 KnownAddress { ip: last_known.map(|(ip, _)| *ip), node_port, waits_for_release };
             ("the Service is missing", previous_address, route)

@@ -1,11 +1,13 @@
 //! Determines when the next backup is due and which storage a backup verification reads.
 
+use std::time::Duration;
+
 use super::journal::journal_report;
 use crate::model::transfer::{BackupRecord, PodSettings, Storage, fingerprint_of, next_scheduled};
 use crate::model::{Desired, Moment, Snapshot};
 
-/// The tolerated clock skew between two operator processes, in milliseconds.
-const MAX_CLOCK_SKEW_MS: i64 = 60_000;
+/// The tolerated clock skew between two operator processes.
+const MAX_CLOCK_SKEW: Duration = Duration::from_mins(1);
 
 /// How long the journal may take to notice the latest backup, in milliseconds.
 const JOURNAL_NOTICE_MS: i64 = 120_000;
@@ -51,7 +53,7 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, BackupCause)> {
     let planned = for_journal.into_iter().chain(planned).min()?;
     // If the last backup seems to have started in the future, a clock was wrong. Back up now instead of
     // suspending the schedule until that time.
-    Some(if last.started.since(s.now) > MAX_CLOCK_SKEW_MS {
+    Some(if last.started.duration_since(s.now) > MAX_CLOCK_SKEW {
         (s.now, BackupCause::Other("the last backup has a timestamp in the future"))
     } else {
         planned

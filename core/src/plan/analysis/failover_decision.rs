@@ -1,6 +1,8 @@
 //! Decides whether a missing primary is replaced, by which replica, and on what evidence. The rule for
 //! [forced failovers](crate::plan::failover::forced_failover) turns the decisions into steps.
 
+use std::time::Duration;
+
 use crate::model::failover_settings::FailoverMode;
 use crate::model::in_sync::Recovery;
 use crate::model::step::{DeathEvidence, FailoverBasis};
@@ -21,15 +23,14 @@ use crate::plan::analysis::takeover::{Takeover, decide_takeover, may_have_unrepl
 use crate::plan::analysis::unproven::{explain_unconfirmed_failures, has_only_stale_copies};
 use crate::view::{ClusterView, Member};
 
-/// How long the kubelet may take to report an exit before the status asks for help, in milliseconds.
-const EXIT_REPORT_MS: i64 = 10_000;
+/// How long the kubelet may take to report an exit before the status asks for help.
+const EXIT_REPORT: Duration = Duration::from_secs(10);
 
-/// The minimum time allowed for elections, in milliseconds. On Valkey 8.0, a replica that loses one
-/// retries only after four node timeouts.
-const MIN_ELECTION_TIMEOUT_MS: i64 = 10_000;
+/// The minimum time for elections. On Valkey 8.0, a replica that loses one retries only after four node timeouts.
+const MIN_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a node must be unreachable before the user is asked to act, in milliseconds.
-const REPORT_AFTER_MS: i64 = 5_000;
+/// How long a node must be unreachable before the user is asked to act.
+const REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// Why a shard is unavailable although its replicas respond.
 const ONLY_STALE_COPY_MESSAGE: &str = "only a stale copy is responding, and it is missing writes";
@@ -332,8 +333,8 @@ fn decide_unresponsive_copy(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, 
         return None;
     }
     let copy = unresponsive_member_with_copy(v, primary)?;
-    let unreachable_ms = v.snapshot.history.unreachable_for_ms(&copy.pod.uid, v.snapshot.now);
-    if Liveness::of(v, copy) == Liveness::PresumedStopped && unreachable_ms < EXIT_REPORT_MS {
+    let unreachable_for = v.snapshot.history.unreachable_for(&copy.pod.uid, v.snapshot.now);
+    if Liveness::of(v, copy) == Liveness::PresumedStopped && unreachable_for < EXIT_REPORT {
         return Some(Decision::Wait("waiting until Kubernetes reports that its replica has exited"));
     }
     let next = declared_dead::give_up_advice(v, copy, declared_dead::last_copy_warning(v.snapshot));
@@ -350,7 +351,7 @@ fn wait_for_replica(
     primary: &UnresponsiveNode<'_, '_>,
     replica: &Member<'_>,
 ) -> Decision {
-    if v.snapshot.history.unreachable_for_ms(&replica.pod.uid, v.snapshot.now) < REPORT_AFTER_MS {
+    if v.snapshot.history.unreachable_for(&replica.pod.uid, v.snapshot.now) < REPORT_AFTER {
         return Decision::Wait("a replica that may have newer writes is not responding");
     }
     let next = declared_dead::give_up_advice(v, replica, " and lose those writes");
@@ -364,17 +365,15 @@ fn wait_for_replica(
 /// Whether Valkey has had enough time for its own election. A successful election finishes within two
 /// node timeouts (measured).
 fn is_election_overdue(v: &ClusterView<'_>) -> bool {
-    let timeout_ms = MIN_ELECTION_TIMEOUT_MS.max(2 * i64::from(v.snapshot.desired.node_timeout_ms()));
-    v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) > timeout_ms)
+    let node_timeout = Duration::from_millis(v.snapshot.desired.node_timeout_ms().into());
+    let timeout = MIN_ELECTION_TIMEOUT.max(2 * node_timeout);
+    v.snapshot.history.primary_missing_since.is_some_and(|since| v.snapshot.now > since + timeout)
 }
 
-/// Whether the operator has been forcing elections for longer than `MIN_ELECTION_TIMEOUT_MS` without replacing this
+/// Whether the operator has been forcing elections for longer than `MIN_ELECTION_TIMEOUT` without replacing this
 /// primary. The slot owners are then assumed to be withholding their votes.
 pub(crate) fn votes_refused_repeatedly(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> bool {
-    v.snapshot
-        .history
-        .forced_since(primary.id)
-        .is_some_and(|since| v.snapshot.now.since(since) > MIN_ELECTION_TIMEOUT_MS)
+    v.snapshot.history.forced_since(primary.id).is_some_and(|at| v.snapshot.now > at + MIN_ELECTION_TIMEOUT)
 }
 
 /// Handles a shard that cannot elect a replica while its primary or another possible copy is not proven
@@ -383,10 +382,8 @@ fn decide_without_death_proof(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_
     if primary.reachability == Reachability::Refused {
         return Decision::Wait("waiting until another node loses its connection to it");
     }
-    if primary
-        .pod
-        .is_some_and(|m| v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now) < REPORT_AFTER_MS)
-    {
+    let s = v.snapshot;
+    if primary.pod.is_some_and(|m| s.history.unreachable_for(&m.pod.uid, s.now) < REPORT_AFTER) {
         return Decision::Wait("no response");
     }
     let why = if primary.replicas.is_empty() {

@@ -1,11 +1,13 @@
 //! Checks for cluster formation: whether every node responds, and whether all agree on the topology.
 
+use std::time::Duration;
+
 use crate::model::{NodeReport, Observed, Peer, Phase, Role, valkey_config};
 use crate::view::peer_lists::PeerList;
 use crate::view::{ClusterView, Member};
 
-/// How long formation waits for a Pod to start before continuing without it, in milliseconds.
-pub(crate) const START_TIMEOUT_MS: i64 = 10_000;
+/// How long formation waits for a Pod to start before continuing without it.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the nodes that take part in formation: responsive nodes that are not being removed.
 pub(crate) fn forming_nodes<'a, 'v>(
@@ -22,7 +24,7 @@ pub(crate) fn all_nodes_respond(v: &ClusterView<'_>) -> bool {
     }
     let has_started_or_is_stuck = |m: &Member<'_>| {
         let cannot_start = m.pod.phase == Phase::Pending
-            && (m.pod.problem.is_some() || v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS);
+            && (m.pod.problem.is_some() || v.snapshot.now.duration_since(m.pod.created) > START_TIMEOUT);
         // A loading node normally does not count as started, but a replica that is loading a full sync does.
         m.node().is_some_and(|n| !n.loading || m.link().is_some()) || cannot_start
     };

@@ -1,7 +1,9 @@
 //! Member state: which members are staying, which are leaving, and which hold obsolete data.
 
+use std::time::Duration;
+
 use crate::model::follower::Standing;
-use crate::model::history::UNREACHABLE_MS;
+use crate::model::history::UNREACHABLE;
 use crate::model::{NodeReport, Observed, Peer, Phase, ProbeFailure, Reason, Role, Shard, WorkerName};
 use crate::plan::analysis::quorum::{election_quorum, has_responding_majority};
 use crate::plan::analysis::shards::has_slots;
@@ -13,18 +15,17 @@ use crate::view::{ClusterView, Member};
 /// sync takes a few seconds at most.
 const SMALL_SHARD_BYTES: u64 = 256 << 20;
 
-/// How long a small shard's member must be unreachable before it is replaced early, in milliseconds.
-const SMALL_SHARD_TIMEOUT_MS: i64 = 1000;
+/// How long a small shard's member must be unreachable before it is replaced early.
+const SMALL_SHARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of outages in a row for which a worker's members are replaced early.
 const MAX_EARLY_REPLACEMENTS: u32 = 3;
 
-/// How long a replica must be unreachable if most slot owners still reach it, in milliseconds.
-const CUT_OFF_MS: i64 = 30_000;
+/// How long a replica must be unreachable if most slot owners still reach it.
+const CUT_OFF: Duration = Duration::from_secs(30);
 
-/// How long backups are suspended to free capacity for a member that a quota or the scheduler rejects, in
-/// milliseconds.
-const BACKUP_YIELD_MS: i64 = 60_000;
+/// How long backups are suspended to free capacity for a member that a quota or the scheduler rejects.
+const BACKUP_YIELD: Duration = Duration::from_mins(1);
 
 /// Returns a shard's current and future copies: members that are not stopping, exited, missing or stale.
 pub(crate) fn expected_members<'v, 'a>(
@@ -60,9 +61,9 @@ fn is_terminating_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 /// Whether the member needs a replacement because neither the operator nor a majority of the slot owners can
-/// reach it. This normally takes `UNREACHABLE_MS`, but only `SMALL_SHARD_TIMEOUT_MS` if its worker is lost
+/// reach it. This normally takes `UNREACHABLE`, but only `SMALL_SHARD_TIMEOUT` if its worker is lost
 /// and the shard is so small that replacing it needlessly costs little. A replica that only the operator and its
-/// primary have lost is missing too, after `CUT_OFF_MS`.
+/// primary have lost is missing too, after `CUT_OFF`.
 pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let has_no_reply = *m.observed == Observed::Unreachable(ProbeFailure::Timeout);
     if !(has_no_reply && v.snapshot.recorded.formation_complete && m.pod.phase == Phase::Running) {
@@ -75,16 +76,13 @@ pub(crate) fn is_missing(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     }
     let is_host_lost = v.snapshot.is_unacknowledged(m.pod);
     let is_small = primary.memory.is_some_and(|memory| memory.data <= SMALL_SHARD_BYTES);
-    let timeout_ms = if is_host_lost && is_small && !have_replacements_failed(v, m) {
-        SMALL_SHARD_TIMEOUT_MS
-    } else {
-        UNREACHABLE_MS
-    };
-    let unreachable_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
-    if unreachable_ms < timeout_ms {
+    let is_replaced_early = is_host_lost && is_small && !have_replacements_failed(v, m);
+    let timeout = if is_replaced_early { SMALL_SHARD_TIMEOUT } else { UNREACHABLE };
+    let unreachable_for = v.snapshot.history.unreachable_for(&m.pod.uid, v.snapshot.now);
+    if unreachable_for < timeout {
         return false;
     }
-    if unreachable_ms >= CUT_OFF_MS && is_cut_off_from(m, primary) && has_responding_majority(v) {
+    if unreachable_for >= CUT_OFF && is_cut_off_from(m, primary) && has_responding_majority(v) {
         return true;
     }
     let mut witnesses = 0;
@@ -117,20 +115,20 @@ fn is_cut_off_from(m: &Member<'_>, primary: &NodeReport) -> bool {
 }
 
 /// Whether a quota or the scheduler recently rejected a new member. A running backup's Pod is then deleted to free
-/// capacity. If the member is still rejected after `BACKUP_YIELD_MS`, the backup was not the cause, and backups
+/// capacity. If the member is still rejected after `BACKUP_YIELD`, the backup was not the cause, and backups
 /// resume.
 pub(crate) fn recently_lacked_capacity(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
-    if s.history.quota_refusals.is_some_and(|refusals| s.now.since(refusals.first) < BACKUP_YIELD_MS) {
+    if s.history.quota_refusals.is_some_and(|refusals| s.now.duration_since(refusals.first) < BACKUP_YIELD) {
         return true;
     }
     let mut required_members = v.all_members().filter(|m| !m.is_optional());
-    required_members.any(|m| m.pod.is_unschedulable() && s.now.since(m.pod.created) < BACKUP_YIELD_MS)
+    required_members.any(|m| m.pod.is_unschedulable() && s.now.duration_since(m.pod.created) < BACKUP_YIELD)
 }
 
 /// Whether the node has not responded to this operator for a long time.
 pub(crate) fn is_long_unresponsive(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    v.snapshot.timed_out_for_ms(m.pod).is_some_and(|ms| ms >= UNREACHABLE_MS)
+    v.snapshot.timed_out_for(m.pod).is_some_and(|time| time >= UNREACHABLE)
 }
 
 /// Whether slots may still be migrating to or from the member. A replica only mirrors its primary's partly migrated

@@ -1,6 +1,8 @@
 //! Decides how to recover a shard whose best copy is missing writes: reload it from the continuous
 //! backup (a refill), or let the user choose.
 
+use std::time::Duration;
+
 use super::closed_shards::{closed_shards, restore_user_enabled};
 use super::in_sync::{is_unaccounted_for, missing_branch};
 use super::journal::journal_report;
@@ -12,9 +14,9 @@ use crate::model::transfer::journal::{Ancestry, ConfirmedBranch};
 use crate::model::{BlockReason, Blocked, Moment, NodeId, NodeReport, Shard, Snapshot};
 use crate::view::{ClusterView, Member};
 
-/// How long a stale primary (one that lacks confirmed writes) may have served and still be refilled automatically,
-/// in milliseconds. A refill discards the writes that it accepted meanwhile, so after this time the user decides.
-const MAX_STALE_SERVING_MS: i64 = 30_000;
+/// How long a stale primary (one that lacks confirmed writes) may have served and still be refilled automatically. A
+/// refill discards the writes that it accepted meanwhile, so after this time the user decides.
+const MAX_STALE_SERVING: Duration = Duration::from_secs(30);
 
 /// Truncates a time to whole seconds, the precision of the status.
 pub(crate) fn whole_seconds(now: Moment) -> Moment {
@@ -41,7 +43,7 @@ pub(crate) fn missing_writes_on_primary<'a>(
         match requested_recovery(s, primary) {
             Some(requested) => requested,
             None if can_refill(s)
-                && branch.is_some_and(|branch| max_served_ms(s, shard, branch) < MAX_STALE_SERVING_MS) =>
+                && branch.is_some_and(|branch| max_served(s, shard, branch) < MAX_STALE_SERVING) =>
             {
                 Recovery::Closing
             }
@@ -121,11 +123,11 @@ pub(crate) fn has_give_up_timeout_elapsed(s: &Snapshot) -> bool {
     }
 }
 
-/// Returns an upper bound for how long a stale primary has been serving, in milliseconds.
-fn max_served_ms(s: &Snapshot, shard: Shard, branch: &ConfirmedBranch) -> i64 {
-    let journal_bound_ms = journal_report(s).map_or(i64::MAX, |report| report.at.since(branch.seen_at));
-    let operator_bound_ms = s.history.unserved_at.get(&shard).map_or(i64::MAX, |at| s.now.since(*at));
-    journal_bound_ms.min(operator_bound_ms)
+/// Returns an upper bound for how long a stale primary has been serving.
+fn max_served(s: &Snapshot, shard: Shard, branch: &ConfirmedBranch) -> Duration {
+    let journal_bound = journal_report(s).map(|report| report.at.duration_since(branch.seen_at));
+    let operator_bound = s.history.unserved_at.get(&shard).map(|at| s.now.duration_since(*at));
+    journal_bound.into_iter().chain(operator_bound).min().unwrap_or(Duration::MAX)
 }
 
 /// Whether the journal no longer follows the recorded primary, and the replica has every confirmed write.

@@ -1,5 +1,7 @@
 //! Slot statistics: on which nodes `spec.balance` enables them, and what can prevent that.
 
+use std::time::Duration;
+
 use crate::model::balance::Measure;
 use crate::model::known_faults::statistics_crash_fixed_in;
 use crate::model::setting_values::is_same_value;
@@ -10,8 +12,8 @@ use crate::view::ClusterView;
 /// The first version that reports main thread time without the busy-waiting caused by `io-threads`.
 const ACTIVE_TIME_SINCE: Version = Version::new(9, 1, 0);
 
-/// How long slot migrations wait for the first measurements (three samples), in milliseconds.
-const MEASUREMENT_TIMEOUT_MS: i64 = 30_000;
+/// How long slot migrations wait for the first measurements (three samples).
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether `spec.balance` enables statistics on this node. A value in `spec.config` takes precedence.
 pub(crate) fn wants_statistics(desired: &Desired, node: &NodeReport) -> bool {
@@ -57,7 +59,7 @@ pub(crate) fn why_not_measurable(v: &ClusterView<'_>) -> Option<Advice> {
 pub(crate) fn awaits_first_measurements(v: &ClusterView<'_>) -> bool {
     let load = &v.snapshot.valkey.load;
     load.latest.is_none()
-        && v.snapshot.now.since(load.since) < MEASUREMENT_TIMEOUT_MS
+        && v.snapshot.now.duration_since(load.since) < MEASUREMENT_TIMEOUT
         && why_not_measurable(v).is_none()
         && v.responding().any(|(_, node)| node.keys > 0)
 }

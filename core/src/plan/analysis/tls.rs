@@ -1,5 +1,7 @@
 //! TLS: which nodes use which mode and which certificates.
 
+use std::time::Duration;
+
 use crate::model::quantity::format_count;
 use crate::model::{CertificateSet, NodeReport, Observed, Phase, SpecSource, TlsMode, valkey_config};
 use crate::resources::tls::secret;
@@ -106,8 +108,7 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
         return Some("TLS change is waiting for a repair".to_owned());
     }
     let history = &v.snapshot.history;
-    let electing =
-        history.primary_missing_since.is_some_and(|since| v.snapshot.now.since(since) < ELECTION_WINDOW_MS);
+    let electing = history.primary_missing_since.is_some_and(|at| v.snapshot.now < at + ELECTION_WINDOW);
     let moving = v.responding().any(|(_, n)| n.is_moving_slots());
     if electing || moving || history.recent_planned_failovers(v.snapshot.now).next().is_some() {
         return Some("TLS change is waiting for slot migrations and failovers".to_owned());
@@ -131,8 +132,8 @@ pub(crate) fn switch_obstacle(v: &ClusterView<'_>, to: TlsMode) -> Option<String
     Some(format!("TLS change is waiting until all replicas of shard {degraded_shard} are in sync"))
 }
 
-/// How long a shard without a primary is assumed to be holding an election, in milliseconds.
-pub(crate) const ELECTION_WINDOW_MS: i64 = 30_000;
+/// How long a shard without a primary is assumed to be holding an election.
+pub(crate) const ELECTION_WINDOW: Duration = Duration::from_secs(30);
 
 /// Returns why TLS cannot be enabled yet: some node does not have the spec's certificates.
 pub(crate) fn certificate_obstacle(v: &ClusterView<'_>) -> Option<String> {

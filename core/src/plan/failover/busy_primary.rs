@@ -4,13 +4,15 @@
 //! be down for the whole grace period. The script's writes are not replicated before it ends, so a replica has the
 //! data from just before it. The forced failover follows in a later pass, once the exit has been observed.
 
+use std::time::Duration;
+
 use crate::model::{NodeStep, Observed, Phase, Plan, ProbeFailure, Proposal, Reason, Target};
 use crate::plan::analysis::liveness::{UnresponsiveNode, missing_primaries};
 use crate::plan::analysis::surviving_replicas::{Candidate, candidate_with_most_data, surviving_replicas};
 use crate::view::ClusterView;
 
-/// How long a script may block a terminating primary, in milliseconds. Valkey starts to answer `BUSY` after 5 s.
-const MAX_BUSY_MS: i64 = 10_000;
+/// How long a script may block a terminating primary. Valkey starts to answer `BUSY` after 5 s.
+const MAX_BUSY: Duration = Duration::from_secs(10);
 
 pub(crate) fn stop_busy_primaries(v: &ClusterView<'_>) -> Plan {
     let mut plan = Plan::default();
@@ -36,7 +38,7 @@ fn stuck_target(v: &ClusterView<'_>, primary: &UnresponsiveNode<'_, '_>) -> Opti
         return None;
     }
     if *member.observed != Observed::Unreachable(ProbeFailure::Busy)
-        || s.history.unreachable_for_ms(&pod.uid, s.now) < MAX_BUSY_MS
+        || s.history.unreachable_for(&pod.uid, s.now) < MAX_BUSY
     {
         return None;
     }

@@ -5,6 +5,7 @@
 //! A lagging replica is only removed if that helps, and no member is removed while the primary is missing.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::model::failover_settings::FailoverMode;
 use crate::model::follower::Standing;
@@ -29,8 +30,8 @@ use crate::view::{ClusterView, Member};
 /// 100 ms.
 const RECONNECT_GRACE_MS: i64 = 3_000;
 
-/// How long a replica stays in the set after it has stopped responding, in milliseconds.
-const UNRESPONSIVE_MS: i64 = 1_000;
+/// How long a replica stays in the set after it has stopped responding.
+const UNRESPONSIVE: Duration = Duration::from_secs(1);
 
 pub(crate) fn record_in_sync_sets(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
@@ -225,7 +226,7 @@ fn is_still_online(v: &ClusterView<'_>, primary: &NodeReport, replica: &Member<'
         return false;
     }
     primary.peers.values().any(|peer| peer.ip == replica.pod.ip && peer.is_reached())
-        || s.history.unreachable_for_ms(&replica.pod.uid, s.now) < UNRESPONSIVE_MS
+        || s.history.unreachable_for(&replica.pod.uid, s.now) < UNRESPONSIVE
 }
 
 /// Whether some node lists a newer owner of all of this primary's slots.

@@ -241,8 +241,8 @@ fn may_own_slots(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 }
 
 fn unproven_owner_problem(v: &ClusterView<'_>, m: &Member<'_>, slots: &Slots) -> Option<Blocked> {
-    let unreachable_ms = v.snapshot.history.unreachable_for_ms(&m.pod.uid, v.snapshot.now);
-    if unreachable_ms <= formation::START_TIMEOUT_MS || v.is_alive(m) {
+    let unreachable_for = v.snapshot.history.unreachable_for(&m.pod.uid, v.snapshot.now);
+    if unreachable_for <= formation::START_TIMEOUT || v.is_alive(m) {
         return None;
     }
     let problem =

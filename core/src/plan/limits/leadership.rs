@@ -11,6 +11,8 @@
 //! A process that has never been the leader gives the leader a head start. If two processes told different replicas
 //! to start an election at the same time, the votes could be split.
 
+use std::time::Duration;
+
 use super::review::Review;
 use crate::model::liveness::may_act_on_refusal;
 use crate::model::step::{DeathEvidence, FailoverBasis};
@@ -18,11 +20,11 @@ use crate::model::{LeadershipState, NodeStep, Phase, Snapshot, Step};
 use crate::plan::analysis::liveness::{UnresponsiveNode, possibly_alive_replicas};
 use crate::view::ClusterView;
 
-/// The leader's head start after a primary fails, in milliseconds. The leader needs about 100 ms.
-const HEAD_START_MS: i64 = 300;
-/// How long after losing a primary a process without the Lease may replace it, in milliseconds. If the
-/// process has been isolated for longer, the shard may have new members that it has not seen.
-const RECENT_CRASH_MS: i64 = 10_000;
+/// The leader's head start after a primary fails. The leader needs about 100 ms.
+const HEAD_START: Duration = Duration::from_millis(300);
+/// How long after losing a primary a process without the Lease may replace it. If the process has been isolated for
+/// longer, the shard may have new members that it has not seen.
+const RECENT_CRASH: Duration = Duration::from_secs(10);
 
 pub(super) fn restrict_non_leader(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let role = v.snapshot.leadership;
@@ -57,7 +59,7 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
         DeathEvidence::Refused => may_act_on_refusal(s.leadership),
         _ => false,
     };
-    let is_recent = s.history.primary_missing_since.is_none_or(|since| s.now.since(since) < RECENT_CRASH_MS);
+    let is_recent = s.history.primary_missing_since.is_none_or(|since| s.now < since + RECENT_CRASH);
     let was_in_sync = s.history.synced_with(&on.node, dead).is_some()
         && !s.history.copies.unlinked_since.contains_key(&on.node)
         && !s.history.copies.behind.contains(&on.node);
@@ -72,7 +74,7 @@ fn is_safe_without_lease(v: &ClusterView<'_>, step: &Step) -> bool {
 
 fn is_head_start_over(snapshot: &Snapshot) -> bool {
     let Some(missing_since) = snapshot.history.primary_missing_since else { return false };
-    snapshot.now.since(missing_since) >= HEAD_START_MS
+    snapshot.now.duration_since(missing_since) >= HEAD_START
 }
 
 #[cfg(test)]
@@ -104,15 +106,15 @@ mod tests {
         Plan { steps: steps.into(), ..Plan::default() }
     }
 
-    /// Returns how many steps remain once a primary has been missing for `missing_ms`, and whether the
+    /// Returns how many steps remain once a primary has been missing for `missing_for`, and whether the
     /// failover is deferred to the leader.
     fn step_count_and_deferral(
         leadership: LeadershipState,
         by: FailoverBasis,
-        missing_ms: i64,
+        missing_for: Duration,
     ) -> (usize, bool) {
         let history = ObservationHistory {
-            primary_missing_since: Some(NOW.plus_ms(-missing_ms)),
+            primary_missing_since: Some(NOW - missing_for),
             ..ObservationHistory::default()
         };
         let backoff = FailureBackoff::default();
@@ -125,7 +127,11 @@ mod tests {
     #[test]
     fn leader_keeps_all_steps() {
         assert_eq!(
-            step_count_and_deferral(LeadershipState::Leader, FailoverBasis::ConnectionRefused, 0),
+            step_count_and_deferral(
+                LeadershipState::Leader,
+                FailoverBasis::ConnectionRefused,
+                Duration::ZERO
+            ),
             (2, false)
         );
     }
@@ -133,14 +139,18 @@ mod tests {
     #[test]
     fn expired_lease_allows_only_elected_failovers() {
         assert_eq!(
-            step_count_and_deferral(LeadershipState::LeaseExpired, FailoverBasis::ConnectionRefused, 0),
+            step_count_and_deferral(
+                LeadershipState::LeaseExpired,
+                FailoverBasis::ConnectionRefused,
+                Duration::ZERO
+            ),
             (1, false)
         );
         assert_eq!(
             step_count_and_deferral(
                 LeadershipState::LeaseExpired,
                 FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited),
-                0
+                Duration::ZERO
             ),
             (0, false)
         );
@@ -149,18 +159,22 @@ mod tests {
     #[test]
     fn standby_gives_leader_head_start() {
         assert_eq!(
-            step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, 0),
+            step_count_and_deferral(
+                LeadershipState::Standby,
+                FailoverBasis::MajoritySuspects,
+                Duration::ZERO
+            ),
             (0, true)
         );
         assert_eq!(
-            step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, HEAD_START_MS),
+            step_count_and_deferral(LeadershipState::Standby, FailoverBasis::MajoritySuspects, HEAD_START),
             (1, false)
         );
         assert_eq!(
             step_count_and_deferral(
                 LeadershipState::Standby,
                 FailoverBasis::WithoutVotes(DeathEvidence::ContainerExited),
-                HEAD_START_MS
+                HEAD_START
             ),
             (0, false)
         );

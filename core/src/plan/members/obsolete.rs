@@ -8,7 +8,7 @@
 //! An empty replica is also deleted if its primary goes missing before the shard gets slots, because it can
 //! neither be elected nor made a primary.
 
-use crate::model::history::UNREACHABLE_MS;
+use crate::model::history::UNREACHABLE;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Plan, Proposal, Reason};
 use crate::plan::analysis::members::{has_migrating_slots, holds_obsolete_data, replicates_no_slot_owner};
@@ -60,5 +60,5 @@ fn is_empty_orphaned_replica(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 
 /// Whether the member has only been timing out for a short while, as on a flapping link.
 fn may_be_back_soon(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
-    v.snapshot.timed_out_for_ms(m.pod).is_some_and(|ms| ms < UNREACHABLE_MS)
+    v.snapshot.timed_out_for(m.pod).is_some_and(|time| time < UNREACHABLE)
 }

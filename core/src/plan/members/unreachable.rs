@@ -9,7 +9,7 @@
 //! while the operator can reach only a minority of slot owners, because the operator itself may be
 //! partitioned.
 
-use crate::model::history::UNREACHABLE_MS;
+use crate::model::history::UNREACHABLE;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, Phase, Plan, Proposal, Reason, Worker};
 use crate::plan::analysis::liveness::missing_primaries;
@@ -83,7 +83,7 @@ fn is_lost_to_cluster(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
 fn is_pending_on_lost_worker(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let Some(worker) = v.snapshot.worker_of(m.pod) else { return false };
     let Some(since) = worker.unreachable_since else { return false };
-    m.pod.phase == Phase::Pending && m.is_staying() && v.snapshot.now.since(since) >= UNREACHABLE_MS
+    m.pod.phase == Phase::Pending && m.is_staying() && v.snapshot.now.duration_since(since) >= UNREACHABLE
 }
 
 /// Whether the member's shard has a primary for a new copy to sync from, and a copy that is not

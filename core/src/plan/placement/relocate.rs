@@ -9,6 +9,8 @@
 //! and the member stays. The requested worker is then skipped with an increasing backoff (`refused_workers`). All
 //! other relocations in the cluster pause too; otherwise many full workers would be tried in quick succession.
 
+use std::time::Duration;
+
 use super::choice::{best_worker_to_move_to, colocation_counts, pinned_zone, placement_constraints};
 use super::occupancy::{Occupancy, actual_or_requested_worker};
 use crate::model::{Phase, Shard, Snapshot, SpreadMode, Worker, WorkerName};
@@ -16,9 +18,8 @@ use crate::plan::analysis::{shards, slot_ownership};
 use crate::view::member::MisplacedMember;
 use crate::view::{ClusterView, Member};
 
-/// How long the cluster must be stable before a member is relocated, in milliseconds. This allows at
-/// most one relocation per minute.
-pub const STABLE_BEFORE_RELOCATION_MS: i64 = 60_000;
+/// How long the cluster must be stable before a member is relocated. This allows at most one relocation per minute.
+pub const STABLE_BEFORE_RELOCATION: Duration = Duration::from_mins(1);
 
 /// Returns the view of the snapshot that the rules use.
 pub fn cluster_view(snapshot: &Snapshot) -> ClusterView<'_> {
@@ -80,7 +81,7 @@ fn is_cluster_stable(v: &ClusterView<'_>) -> bool {
     };
     let settled =
         |m: &Member<'_>| m.is_staying() && m.pod.phase == Phase::Running && v.replacement_reason(m).is_none();
-    v.all_members().all(|m| settled(m) && v.snapshot.now.since(m.pod.created) >= STABLE_BEFORE_RELOCATION_MS)
+    v.all_members().all(|m| settled(m) && v.snapshot.now >= m.pod.created + STABLE_BEFORE_RELOCATION)
         && v.shards()
             .all(|(shard, members)| v.snapshot.desired.wants(shard) && is_fully_replicated(shard, members))
 }
@@ -211,7 +212,7 @@ fn relocation_of(
 /// watches have recovered, so it does not see new Pods yet.
 fn has_been_ready_long_enough(v: &ClusterView<'_>, worker: &WorkerName) -> bool {
     let ready_since = v.snapshot.kubernetes.workers.get(worker).and_then(|worker| worker.ready_since);
-    ready_since.is_none_or(|since| v.snapshot.now.since(since) >= STABLE_BEFORE_RELOCATION_MS)
+    ready_since.is_none_or(|since| v.snapshot.now.duration_since(since) >= STABLE_BEFORE_RELOCATION)
 }
 
 /// Returns the improvement from moving one of the shard's copies from `current_worker` to `to`.

@@ -95,7 +95,7 @@ pub(crate) fn start_step(
 /// only unresponsive members, has a bad path from a primary, or is unreliable for longer.
 fn workers_to_avoid(v: &ClusterView<'_>) -> BTreeSet<WorkerName> {
     let s = v.snapshot;
-    let timed_out = v.all_members().filter(|m| s.timed_out_for_ms(m.pod).is_some());
+    let timed_out = v.all_members().filter(|m| s.timed_out_for(m.pod).is_some());
     let responding: BTreeSet<&WorkerName> =
         v.responding().filter_map(|(m, _)| m.pod.worker.as_ref()).collect();
     let silent = &timed_out.filter_map(|m| m.pod.worker.as_ref()).collect::<BTreeSet<_>>() - &responding;

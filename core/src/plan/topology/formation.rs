@@ -10,7 +10,7 @@ use crate::model::{
     Target, Waiting,
 };
 use crate::plan::analysis::formation::{
-    START_TIMEOUT_MS, all_nodes_respond, forming_nodes, is_complete, unresponsive_stopping_member,
+    START_TIMEOUT, all_nodes_respond, forming_nodes, is_complete, unresponsive_stopping_member,
 };
 use crate::plan::analysis::initial_primaries::initial_primaries;
 use crate::view::{ClusterView, Member};
@@ -63,7 +63,7 @@ pub(crate) fn form_cluster(v: &ClusterView<'_>) -> Plan {
 /// data.
 fn unreachable_member_problem(v: &ClusterView<'_>, m: &Member<'_>) -> Option<Blocked> {
     let Observed::Unreachable(failure) = m.observed else { return None };
-    let is_overdue = v.snapshot.now.since(m.pod.created) > START_TIMEOUT_MS;
+    let is_overdue = v.snapshot.now.duration_since(m.pod.created) > START_TIMEOUT;
     (m.pod.phase == Phase::Running && is_overdue).then(|| {
         let problem = format!("{} is running but not responding ({failure})", m.pod.name);
         let advice = Advice::new(problem, "check its log, or delete the Pod to replace it").joined_by(": ");

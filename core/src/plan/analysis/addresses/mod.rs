@@ -18,7 +18,7 @@ use std::net::IpAddr;
 use crate::model::addresses::external::ServiceTarget;
 use crate::model::addresses::probes::{Probe, Verdict};
 use crate::model::addresses::{Holder, Route};
-use crate::model::history::DNS_CACHE_MS;
+use crate::model::history::DNS_CACHE;
 use crate::model::{NodeReport, Phase, Shard};
 use crate::view::{ClusterView, Member};
 
@@ -72,7 +72,7 @@ pub(crate) fn are_enabled(v: &ClusterView<'_>) -> bool {
 /// routing them for as long as a DNS cache may hold a stable address.
 pub(crate) fn are_routed(v: &ClusterView<'_>) -> bool {
     let s = v.snapshot;
-    let is_recent = s.history.clients.last_used.is_none_or(|at| s.now.since(at) < DNS_CACHE_MS);
+    let is_recent = s.history.clients.last_used.is_none_or(|at| s.now.duration_since(at) < DNS_CACHE);
     are_enabled(v) || (is_recent && s.kubernetes.has_stable_addresses())
 }
 

@@ -113,7 +113,7 @@ pub(crate) fn certain_stop<'a>(
 /// Returns how much longer a primary that is partitioned from the majority may accept writes, in milliseconds. The
 /// result is 0 or less once it has stopped, and `None` if it is not known to have lost the majority.
 pub(crate) fn minority_write_window_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
-    Some(s.desired.minority_stops_after_ms() - s.history.outnumbered_since.elapsed_ms(primary, s.now)?)
+    Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
 
 /// Returns how many replicas the primary's recorded fence requires; 0 if it has no fence.

@@ -6,6 +6,8 @@
 //! docs/contribute/design/member-replacement.md). The configuration file has the final value, so the low one is
 //! only ever set at runtime. If a `CONFIG SET` is lost, the next pass repeats it.
 
+use std::time::Duration;
+
 use crate::model::NodeReport;
 use crate::model::valkey_config::{FORMING_TIMEOUT_LARGE_MS, FORMING_TIMEOUT_MS};
 use crate::plan::analysis::{formation, shards};
@@ -14,9 +16,8 @@ use crate::view::{ClusterView, Member};
 /// If more shards than this are added at once, their primaries do not get the low node timeout.
 const MAX_LOW_TIMEOUT_SHARDS: usize = 10;
 
-/// Once the newest Pod is this old, in milliseconds, the cluster stops waiting for every node to list the
-/// current state of all its peers.
-const PROPAGATION_TIMEOUT_MS: i64 = 30_000;
+/// Once the newest Pod is this old, the cluster stops waiting for every node to list its peers' current state.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The facts about the whole cluster that allow a low node timeout.
 pub(super) struct NodeTimeouts {
@@ -65,7 +66,7 @@ fn peers_have_old_state(v: &ClusterView<'_>, node: &NodeReport) -> bool {
         v.all_members()
             .map(|m| m.pod.created)
             .max()
-            .is_some_and(|last| v.snapshot.now.since(last) < PROPAGATION_TIMEOUT_MS)
+            .is_some_and(|last| v.snapshot.now.duration_since(last) < PROPAGATION_TIMEOUT)
     };
     !v.snapshot.recorded.formation_complete
         && is_cluster_new()

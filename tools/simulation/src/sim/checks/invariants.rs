@@ -10,7 +10,7 @@ use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{
     BlockReason, Blocked, NodeId, Phase, Plan, PodName, Shard, Slots, SpreadMode, WorkerName,
 };
-use valkey_cluster_operator::plan::placement::relocate::STABLE_BEFORE_RELOCATION_MS;
+use valkey_cluster_operator::plan::placement::relocate::STABLE_BEFORE_RELOCATION;
 
 use crate::sim::TICK_MS;
 use crate::sim::checks::status::reports_ready;
@@ -406,7 +406,7 @@ impl World {
             .kube
             .pods
             .values()
-            .any(|o| self.moment().since(o.pod.created) < 2 * STABLE_BEFORE_RELOCATION_MS);
+            .any(|o| self.moment().duration_since(o.pod.created) < 2 * STABLE_BEFORE_RELOCATION);
         if strict && workers.len() != pods.len() && !has_recent_pod {
             return Some(format!("two copies of shard {shard} share a worker"));
         }

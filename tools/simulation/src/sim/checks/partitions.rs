@@ -7,7 +7,7 @@
 use valkey_cluster_operator::api::StatusReason;
 use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::LAST_WAIT_MS;
-use valkey_cluster_operator::model::history::UNREACHABLE_MS;
+use valkey_cluster_operator::model::history::UNREACHABLE;
 use valkey_cluster_operator::model::step::{FailoverBasis, StopEvidence};
 use valkey_cluster_operator::model::{MigrationState, NodeId, Slots};
 
@@ -325,7 +325,8 @@ impl World {
         }
         let is_waiting =
             self.checks.partitions.leader_separated_at.is_some_and(|at| self.now - at <= REACTION_TICKS);
-        REACTION_TICKS + if is_waiting { ticks(UNREACHABLE_MS) } else { 0 }
+        REACTION_TICKS
+            + if is_waiting { ticks(UNREACHABLE.as_millis().try_into().unwrap_or(i64::MAX)) } else { 0 }
     }
 
     /// Whether the status reports the loss of this node's write. The report that its shard was given up covers all its

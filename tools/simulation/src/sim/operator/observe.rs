@@ -9,7 +9,7 @@ use valkey_cluster_operator::api::ValkeyClusterStatus;
 use valkey_cluster_operator::model::addresses::PodAddresses;
 use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
 use valkey_cluster_operator::model::full_sync::FullSyncs;
-use valkey_cluster_operator::model::history::UNREACHABLE_MS;
+use valkey_cluster_operator::model::history::UNREACHABLE;
 use valkey_cluster_operator::model::modules::LoadedModules;
 use valkey_cluster_operator::model::node::{self, ClusterCounters};
 use valkey_cluster_operator::model::node_summary::ProbeResult;
@@ -149,7 +149,7 @@ impl World {
                 let results: BTreeMap<PodUid, ProbeResult> = results.collect();
                 let shards = ShardMembership::new(pods.values(), self.resource.desired.copies());
                 let is_long_unreachable =
-                    |uid: &PodUid| observations.unreachable_for_ms(uid, self.moment()) >= UNREACHABLE_MS;
+                    |uid: &PodUid| observations.unreachable_for(uid, self.moment()) >= UNREACHABLE;
                 let second = sampler.second_round(&first, &results, &shards, is_long_unreachable);
                 let full_reports = second
                     .needs_full_report
