@@ -8,6 +8,7 @@ use testkit::plan_world::parse_world;
 use valkey_cluster_core::api::ValkeyClusterStatus;
 use valkey_cluster_core::model::{Observed, RecordedState};
 
+use super::clusters::plan_for;
 use super::passes::SimulatedCluster;
 
 const START: &str = "start restore of 0-16383";
@@ -437,4 +438,17 @@ fn returning_primary_cancels_refill() {
     (c.snapshot.valkey, c.snapshot.kubernetes.workers) = before;
     assert_eq!(c.after(&[]), NO_STEPS);
     assert_open(&c, ALL_NODES);
+}
+
+#[test]
+fn saved_import_mode_does_not_undo_the_operators_value() {
+    let mut s = parse_world(&[
+        "cluster 1x0 healthy",
+        "node 0-0 config.import-mode=no",
+        "pod 0-0 before.import-mode=yes",
+    ])
+    .unwrap();
+    s.recorded.was_restored = true;
+    let steps: Vec<_> = plan_for(&s).steps.iter().map(|proposal| proposal.step.to_string()).collect();
+    assert_eq!(steps, ["note valkey-c-0-0 import-mode is as it was"]);
 }

@@ -8,9 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::certificates::{AUTH_CLIENTS, AUTH_CLIENTS_USER, CertificateLogin};
-use crate::model::modules::ON_WRITE_ERROR;
 use crate::model::setting_names::canonical_name;
-use crate::model::valkey_config::{KEYSPACE_EVENTS, is_in_effect, stored_refusal};
+use crate::model::valkey_config::{is_in_effect, stored_refusal};
 use crate::model::{
     Advice, ApiStep, BlockReason, Blocked, NodeReport, NodeStep, Plan, Proposal, Reason, Step, Target,
 };
@@ -89,12 +88,8 @@ fn apply_requested_settings(settings: &NodeSettings<'_>, plan: &mut Plan) -> Vec
             save_original(plan, member, key, Some(original), "saved before spec.config sets it");
         }
         // A temporary value that equals the spec's is attributed to the spec.
-        let requester = match v.snapshot.desired.config.get(key) {
-            Some(configured) if *configured == value => "spec.config",
-            Some(_) if key == ON_WRITE_ERROR => "a change to spec.modules",
-            Some(_) if key == KEYSPACE_EVENTS => "a load",
-            _ => requester,
-        };
+        let is_configured = v.snapshot.desired.config.get(key) == Some(&value);
+        let requester = if is_configured { "spec.config" } else { requester };
         plan.steps.push(set_one(on, key, value, format!("{requester} sets {key}")));
     }
     refused

@@ -65,7 +65,7 @@ impl<'v> Resolver<'v> {
         s.set_if(!has_guard, Memory, &[(SYNC_DELAY, &forks::sync_delay_s(v, node).to_string())]);
         s.set(Reads, [(SERVE_STALE_DATA, "yes")]);
         s.leave_if(is_out_of_sync, &[SERVE_STALE_DATA]);
-        s.add(Restore, import_mode(v, node, is_closed).map(|mode| (IMPORT_MODE, mode)));
+        s.set(Restore, import_mode(v, node, is_closed).map(|mode| (IMPORT_MODE, mode)));
 
         // 3. The spec.
         s.set(Requested("spec.config"), &desired.config);
