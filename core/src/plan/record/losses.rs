@@ -83,7 +83,8 @@ fn recorded_loss(
     if let Some(last) = last {
         let covers_shard = last.reason != StatusReason::WritesLost.as_str()
             || last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots));
-        if moment_of(&last.time) > missing.since || covers_shard {
+        let recorded_at = moment_of(&last.time);
+        if recorded_at > missing.since || (recorded_at == missing.since && covers_shard) {
             return None;
         }
     }
