@@ -10,7 +10,7 @@ use valkey_cluster_core::model::monitors::MonitorState;
 use valkey_cluster_core::model::pacing::GuardFailure;
 use valkey_cluster_core::model::{
     Moment, NodeId, NodeStep, ObservationHistory, Observed, Outcome, Peer, PodName, PodUid, Shard, Slots,
-    Snapshot, Target, WorkerName, acl,
+    Snapshot, Target, WorkerName,
 };
 
 use super::base::{NOW, ip, node_id, pod_name};

@@ -49,7 +49,7 @@ pub(crate) struct LoadSampler {
 }
 
 /// The requested and the reported value of each setting, by node and key.
-pub(crate) type AppliedSettings = BTreeMap<(NodeId, String), (String, String)>;
+pub(crate) type AppliedSettings = valkey_cluster_operator::model::acl::AppliedValues;
 
 /// The contents of the watch caches when the API server became unreachable.
 #[derive(Clone, PartialEq, Debug)]
