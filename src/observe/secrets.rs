@@ -189,7 +189,7 @@ async fn user_passwords(
 }
 
 fn without_password(user: &str, cause: Advice) -> Advice {
-    cause.causing(&format!("spec.users: {user} has no password")).with_suffix(" (the user is left unchanged)")
+    cause.causing(&format!("spec.users: {user} has no password")).with_remark(" (the user is left unchanged)")
 }
 
 /// Reads the named Secret unless the cached copy is current.

@@ -4,9 +4,6 @@ use std::fmt;
 
 use super::ids::NodeId;
 
-/// Separates multiple problems in a condition message.
-pub const PROBLEM_SEPARATOR: &str = "; also: ";
-
 /// A problem, and what to do about it. It is displayed as one message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Advice {
@@ -16,12 +13,14 @@ pub struct Advice {
     pub next: String,
     /// What the message has between the two.
     separator: &'static str,
+    /// A remark on the problem, with which the message ends.
+    pub remark: String,
 }
 
 impl Advice {
     /// Pairs a problem with its next step. The message joins them with a semicolon.
     pub fn new(problem: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { problem: problem.into(), next: next.into(), separator: "; " }
+        Self { problem: problem.into(), next: next.into(), separator: "; ", remark: String::new() }
     }
 
     /// Joins the two parts of the message with another separator. After a full stop, the next step is capitalised.
@@ -42,12 +41,10 @@ impl Advice {
         Self { problem: format!("{self}; {}", last.problem), ..last }
     }
 
-    /// Adds a remark to the end of the message.
+    /// Adds a remark on the problem.
     #[must_use]
-    pub fn with_suffix(mut self, suffix: &str) -> Self {
-        let last_part = if self.next.is_empty() { &mut self.problem } else { &mut self.next };
-        last_part.push_str(suffix);
-        self
+    pub fn with_remark(self, remark: impl Into<String>) -> Self {
+        Self { remark: remark.into(), ..self }
     }
 }
 
@@ -61,9 +58,9 @@ impl<T: Into<String>> From<T> for Advice {
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut next = self.next.chars();
-        let Some(first) = next.next() else { return f.write_str(&self.problem) };
+        let Some(first) = next.next() else { return write!(f, "{}{}", self.problem, self.remark) };
         let first = if self.separator == ". " { first.to_ascii_uppercase() } else { first };
-        write!(f, "{}{}{first}{}", self.problem, self.separator, next.as_str())
+        write!(f, "{}{}{first}{}{}", self.problem, self.separator, next.as_str(), self.remark)
     }
 }
 

@@ -180,7 +180,7 @@ pub(super) fn stuck_pods(view: &ClusterView<'_>) -> Vec<Problem> {
     problems
         .into_iter()
         .map(|(problem, extra_pods)| Problem {
-            advice: problem.advice.with_suffix(&extra_pods_suffix(extra_pods)),
+            advice: problem.advice.with_remark(extra_pods_suffix(extra_pods)),
             ..problem
         })
         .collect()

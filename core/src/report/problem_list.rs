@@ -58,7 +58,7 @@ fn entry(Problem { reason, shard, advice, .. }: &Problem, general_remedy: Option
     ListedProblem {
         reason: reason.to_string(),
         shard: shard.map(|shard| shard.0.into()),
-        problem: shortened(advice.problem.clone()),
+        problem: shortened(format!("{}{}", advice.problem, advice.remark)),
         next: shortened(next),
     }
 }

@@ -42,8 +42,8 @@ operation:
   total: 3
   unit: pods
 problems:
-- next: "to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)"
-  problem: Pod valkey-c-0-0 did not start within 300 s
+- next: "to see why, run: kubectl describe pod valkey-c-0-0 -n ns"
+  problem: Pod valkey-c-0-0 did not start within 300 s (and 2 more pods)
   reason: PodNotStarted
 readyShards: 0
 reason: PodNotStarted

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use valkey_cluster_operator::model::balance::{BalanceSettings, LoadWindow, SizeSurvey};
 use valkey_cluster_operator::model::monitors::MonitorState;
-use valkey_cluster_operator::model::{
-    Moment, NodeId, Pod, PodName, Shard, Snapshot, Waiting, Worker, WorkerName,
-};
+use valkey_cluster_operator::model::{Moment, Pod, PodName, Shard, Snapshot, Waiting, Worker, WorkerName};
 use valkey_cluster_operator::state::history::PassHistory;
 
 /// An operator process's in-memory state for the cluster, which is lost when the process exits.
