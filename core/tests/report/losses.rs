@@ -53,6 +53,11 @@ fn earlier_loss_does_not_hide_missing_writes() {
         (first.unwanted_losses, first.status.last_loss.as_ref().unwrap().reason.as_str()),
         (1, "WritesLost")
     );
+    let mut backed_up = earlier.clone();
+    let later =
+        serde_json::json!({ "name": "b", "finishedAt": "2100-01-01T00:00:00Z", "keys": 1, "bytes": 1 });
+    backed_up.backup.get_or_insert_default().recent.push(serde_json::from_value(later).unwrap());
+    assert_eq!(report(&s, &Plan::default(), &[], Some(&backed_up)).unwanted_losses, 0);
     s.now = s.now + Duration::from_secs(1);
     assert_eq!(report(&s, &Plan::default(), &[], Some(&first.status)).unwanted_losses, 0);
 }

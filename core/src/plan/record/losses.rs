@@ -44,7 +44,7 @@ pub(super) fn new_losses(pass: &FinishedPass<'_>) -> Vec<Loss> {
     let detected = recent.iter().filter(|lost| !is_already_reported(lost, recent, last));
     let succeeded = pass.results.iter().filter(|result| result.outcome == Outcome::Done);
     let recorded =
-        v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(v, *shard, set, last));
+        v.snapshot.recorded.in_sync.iter().filter_map(|(shard, set)| recorded_loss(pass, *shard, set));
     detected
         .map(former_primary_loss)
         .chain(recorded)
@@ -67,24 +67,24 @@ fn is_already_reported(writes: &LostWrites, recent: &[LostWrites], last: Option<
     recorded_at > detected_at || (is_same && detected_at <= recorded_at + window)
 }
 
-/// Returns the loss recorded in a shard's in-sync set, unless `status.lastLoss` (`last`) already shows it or
-/// a later loss.
-fn recorded_loss(
-    v: &ClusterView<'_>,
-    shard: Shard,
-    set: &InSyncSet,
-    last: Option<&DataLoss>,
-) -> Option<Loss> {
+/// Returns the loss recorded in a shard's in-sync set, unless `status.lastLoss` already shows it or a later loss.
+fn recorded_loss(pass: &FinishedPass<'_>, shard: Shard, set: &InSyncSet) -> Option<Loss> {
+    let v = &pass.view;
     let (missing, slots) = (set.loss.as_ref()?, v.snapshot.recorded.slots.get(&shard)?);
     // Skip a record dated in the future (clock skew), which would otherwise be reported in every pass.
     if missing.since > v.snapshot.now {
         return None;
     }
-    if let Some(last) = last {
-        let covers_shard = last.reason != StatusReason::WritesLost.as_str()
-            || last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots));
+    if let Some(last) = &pass.last.last_loss {
         let recorded_at = moment_of(&last.time);
-        if recorded_at > missing.since || (recorded_at == missing.since && covers_shard) {
+        let is_same_incident = last.slots.parse().is_ok_and(|lost: Slots| lost.overlaps(slots))
+            && missing.since <= recorded_at + MERGE_WINDOW;
+        let is_outranked = recorded_at == missing.since && last.reason != StatusReason::WritesLost.as_str();
+        // A loss protects the backup before it. Reported any later, it would protect the wrong one.
+        let mut backups = pass.last.backup.iter().flat_map(|status| &status.recent);
+        let is_past =
+            !set.may_be_reloaded() && backups.any(|backup| moment_of(&backup.finished_at) > missing.since);
+        if recorded_at > missing.since || is_same_incident || is_outranked || is_past {
             return None;
         }
     }
