@@ -8,7 +8,7 @@ use valkey_cluster_core::model::FailureBackoff;
 use valkey_cluster_core::model::fence::LastContact;
 use valkey_cluster_core::model::{
     ApiStep, Failure, Memory, Moment, Object, Observed, Outcome, Plan, PodProblem, ProbeFailure, Proposal,
-    Reason, Revision, Role, Slots, Snapshot, Step, StepResult, acl,
+    Reason, Revision, Role, Slots, Snapshot, Step, StepResult,
 };
 use valkey_cluster_core::plan::plan;
 use valkey_cluster_core::report::invalid_spec_status;

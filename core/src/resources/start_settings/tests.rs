@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::{EffectiveSpec, Memory, NodeId, Revision, Shard, acl};
+use crate::model::{EffectiveSpec, Memory, NodeId, Revision, Shard};
 use crate::resources::pod_revision;
 use crate::resources::valkey_conf::valkey_conf;
 
