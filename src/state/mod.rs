@@ -153,7 +153,7 @@ impl ClusterMemory {
 
     /// Seeds the history of recently used Pod names from the status that a previous process wrote.
     pub fn seed_pod_names(&mut self, status: &ValkeyClusterStatus, now: Moment) {
-        if self.published.status.is_some() || !self.history.observations.pod_names.is_empty() {
+        if !self.history.observations.pod_names.is_empty() {
             return;
         }
         let pods = status.topology.iter().flat_map(|shard| {

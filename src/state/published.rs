@@ -53,7 +53,11 @@ impl LastPublished {
         let is_superseded = |own: &ValkeyClusterStatus| {
             cached.rewind.as_ref().is_some_and(|rewind| rewind.supersedes(own.rewind.as_ref()))
         };
-        let status = self.status.as_ref().filter(|own| !is_superseded(own)).unwrap_or(cached).clone();
+        let mut status = self.status.as_ref().filter(|own| !is_superseded(own)).unwrap_or(cached).clone();
+        // The defaults are final once the cluster has formed, whichever process formed it.
+        if cached.formed && !(status.formed && status.defaults.is_some()) {
+            (status.formed, status.defaults) = (true, cached.defaults);
+        }
         let loss = self.loss.iter().chain(&status.last_loss).max_by_key(|loss| loss.time.0).cloned();
         let cached_sets = recorded_in_sync(&cached.in_sync);
         self.in_sync.take_if(|own| *own == cached_sets);
@@ -62,11 +66,18 @@ impl LastPublished {
             // Backups must account for a loss even if writing it failed.
             origin: origin_of(loss.as_ref(), status.last_restore.as_ref(), Some(&status.copies)),
             // The formation flags are never cleared, so any copy counts.
-            formation_started: self.formed || status.formed || cached.formed,
+            formation_started: self.formed || status.formed,
             formation_complete: !status.topology.is_empty() || !cached.topology.is_empty(),
             ..recorded_state(&status)
         };
         LastStatus { status, recorded, loss }
+    }
+
+    /// Applies what a step has written to the last status, so that no later write restores the old value.
+    pub fn amend(&mut self, change: impl FnOnce(&mut ValkeyClusterStatus)) {
+        if let Some(status) = &mut self.status {
+            change(status);
+        }
     }
 
     /// Discards the queued status and marks it as deferred, so that a pass writes it later. Returns the
@@ -75,5 +86,36 @@ impl LastPublished {
         self.is_deferred = true;
         self.queue.clear();
         Arc::clone(&self.queue)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::ValkeyClusterSpec;
+    use crate::model::CreationDefaults;
+
+    fn cluster_with(status: ValkeyClusterStatus) -> ValkeyCluster {
+        ValkeyCluster { status: Some(status), ..ValkeyCluster::new("c", ValkeyClusterSpec::default()) }
+    }
+
+    #[test]
+    fn formation_by_another_process_fixes_the_defaults() {
+        let with_replicas = |replicas| Some(CreationDefaults { replicas, ..CreationDefaults::default() });
+        let own =
+            ValkeyClusterStatus { defaults: with_replicas(1), reason: "Own".into(), ..Default::default() };
+        let cached = ValkeyClusterStatus { defaults: with_replicas(2), formed: true, ..Default::default() };
+        let last =
+            LastPublished { status: Some(own), ..Default::default() }.last_status(&cluster_with(cached));
+        assert!(last.recorded.formation_started);
+        assert_eq!((last.status.defaults, last.status.reason.as_str()), (with_replicas(2), "Own"));
+    }
+
+    #[test]
+    fn write_by_a_step_outlasts_an_outdated_cache() {
+        let old = ValkeyClusterStatus { shape: Some("3/a".into()), ..Default::default() };
+        let mut published = LastPublished { status: Some(old.clone()), ..Default::default() };
+        published.amend(|status| status.shape = Some("4/a".into()));
+        assert_eq!(published.last_status(&cluster_with(old)).status.shape.as_deref(), Some("4/a"));
     }
 }

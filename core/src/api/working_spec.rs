@@ -2,11 +2,19 @@
 
 use std::borrow::Cow;
 
-use super::{ValkeyCluster, ValkeyClusterSpec, desired};
+use super::{ValkeyCluster, ValkeyClusterSpec, ValkeyClusterStatus, desired};
 
 /// Returns the cluster, with the last working spec substituted if the current spec is invalid.
 pub fn in_effect(cluster: &ValkeyCluster) -> Cow<'_, ValkeyCluster> {
-    let stored = parse(cluster.status.as_ref().and_then(|status| status.last_working_spec.as_deref()));
+    in_effect_with(cluster, cluster.status.as_ref())
+}
+
+/// Like [`in_effect`], for a status that may be newer than the object's own.
+pub(crate) fn in_effect_with<'a>(
+    cluster: &'a ValkeyCluster,
+    status: Option<&ValkeyClusterStatus>,
+) -> Cow<'a, ValkeyCluster> {
+    let stored = parse(status.and_then(|status| status.last_working_spec.as_deref()));
     match stored {
         Some(spec) if desired(cluster).is_err() => {
             Cow::Owned(ValkeyCluster { spec: with_current_pause(cluster, spec), ..cluster.clone() })

@@ -9,7 +9,7 @@ use super::labels::{CLUSTER_UID, FORMED};
 use super::metadata::decode_added;
 use crate::api::annotations::DEFAULTS;
 use crate::api::creation_defaults::choose_defaults;
-use crate::api::working_spec::in_effect;
+use crate::api::working_spec::in_effect_with;
 use crate::api::{ValkeyCluster, ValkeyClusterStatus};
 use crate::model::{CreationDefaults, Pod, Template};
 
@@ -24,9 +24,8 @@ pub fn find_defaults(
     pods: impl FnOnce() -> Vec<Pod>,
     workers: impl FnOnce(&Template) -> Vec<u64>,
 ) -> Option<CreationDefaults> {
-    let mut formed_statuses = status.into_iter().chain(&cluster.status).filter(|status| status.formed);
-    let has_formed_status = formed_statuses.clone().next().is_some();
-    if let Some(recorded) = formed_statuses.find_map(|status| status.defaults) {
+    let formed_status = status.filter(|status| status.formed);
+    if let Some(recorded) = formed_status.and_then(|status| status.defaults) {
         return Some(recorded);
     }
     let annotations = secret.and_then(|secret| secret.annotations.as_ref());
@@ -38,11 +37,11 @@ pub fn find_defaults(
     }
     let pods = pods();
     // Pods are only labelled as primaries after the formation.
-    if has_formed_status || has_formed_secret || pods.iter().any(Pod::is_labelled_primary) {
+    if formed_status.is_some() || has_formed_secret || pods.iter().any(Pod::is_labelled_primary) {
         let in_pod = |pod: &Pod| recorded_in(&decode_added(&pod.applied_metadata).annotations);
         return secret.and_then(recorded_in).or_else(|| pods.iter().find_map(in_pod));
     }
-    Some(choose_defaults(&in_effect(cluster), workers))
+    Some(choose_defaults(&in_effect_with(cluster, status), workers))
 }
 
 /// Reads the copy in an object's annotations.

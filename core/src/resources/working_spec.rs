@@ -25,15 +25,14 @@ pub fn choose(
     let current = match convert(&cluster.spec) {
         Ok(current) => current,
         Err(why) => {
-            let fallback = match stored {
-                Some(stored) => {
-                    Some((with_current_pause(cluster, stored), SpecSource::LastWorking(why.clone())))
+            let (spec, source) = match stored {
+                Some(stored) => (with_current_pause(cluster, stored), SpecSource::LastWorking(why.clone())),
+                None if status.is_some_and(|status| status.formed) => {
+                    (without_pod_fragments(&cluster.spec), SpecSource::Partial(why.clone()))
                 }
-                None => without_pod_fragments(cluster, &why),
+                None => return Err(why),
             };
-            return fallback
-                .and_then(|(spec, source)| Some(Desired { source, ..convert(&spec).ok()? }))
-                .ok_or(why);
+            return convert(&spec).map(|fallback| Desired { source, ..fallback }).or(Err(why));
         }
     };
     let mut previous = Vec::from_iter(previous_template(cluster, stored.as_ref()));
@@ -53,17 +52,8 @@ pub fn choose(
 /// Builds a fallback for a formed cluster by omitting the fields that embed parts of a Pod spec, which the CRD does
 /// not fully validate. Used when no working spec is stored, as when the spec became invalid under a release without
 /// `status.lastWorkingSpec`.
-fn without_pod_fragments(cluster: &ValkeyCluster, why: &str) -> Option<(ValkeyClusterSpec, SpecSource)> {
-    if !cluster.status.as_ref()?.formed {
-        return None;
-    }
-    let spec = ValkeyClusterSpec {
-        containers: Vec::new(),
-        exporter: None,
-        scheduling: None,
-        ..cluster.spec.clone()
-    };
-    Some((spec, SpecSource::Partial(why.to_owned())))
+fn without_pod_fragments(spec: &ValkeyClusterSpec) -> ValkeyClusterSpec {
+    ValkeyClusterSpec { containers: Vec::new(), exporter: None, scheduling: None, ..spec.clone() }
 }
 
 /// Returns the current spec with the stored Pod template, if the templates differ.

@@ -35,8 +35,11 @@ fn stored_working_spec(spec: &Value) -> Option<String> {
 
 /// Returns what the operator makes of `spec` when `working` is the last spec that worked.
 fn choose(spec: &Value, working: &Value) -> Desired {
-    let status =
-        ValkeyClusterStatus { last_working_spec: stored_working_spec(working), ..Default::default() };
+    let status = ValkeyClusterStatus {
+        formed: true,
+        last_working_spec: stored_working_spec(working),
+        ..Default::default()
+    };
     working_spec::choose(&cluster(spec), Some(&status), None, 0).unwrap()
 }
 
@@ -110,7 +113,7 @@ fn invalid_spec_without_fallback_only_fails_over() {
     let spec = json!({"shards": 1, "replicas": 1, "containers": [sidecar]});
     let steps = steps_with(
         cluster_with_crashed_primary(1),
-        working_spec::choose(&cluster(&spec), None, None, 0).unwrap(),
+        working_spec::choose(&cluster(&spec), cluster(&spec).status.as_ref(), None, 0).unwrap(),
     );
     assert_eq!(promoted_pod(&steps), Some("valkey-c-0-1"));
     assert!(!steps.iter().any(|step| matches!(step.kind(), StepKind::CreatePod | StepKind::DeletePod)));

@@ -219,6 +219,7 @@ impl Executor<'_> {
         }
         let published = &mut lock(&self.memory).published;
         (published.formed, published.written_at) = (true, Some(tokio::time::Instant::now()));
+        published.amend(|status| (status.formed, status.defaults) = (true, defaults));
         Ok(Outcome::Done)
     }
 

@@ -15,6 +15,7 @@ use crate::execute::valkey::guard::Checked;
 use crate::model::{DataLayout, Desired, Outcome, Target};
 use crate::resources;
 use crate::status::write_for_step;
+use crate::util::mutex::lock;
 
 /// Maximum number of attempts to record the purge. Another client may edit the object concurrently, so
 /// each attempt uses the latest version.
@@ -82,6 +83,7 @@ impl Executor<'_> {
         for _ in 0..MAX_ATTEMPTS {
             let fields = json!({ "shape": layout.to_string() });
             if write_for_step(api, &key.name, version, fields, &self.status_queue()).await?.is_some() {
+                lock(&self.memory).published.amend(|status| status.shape = Some(layout.to_string()));
                 return Ok(Outcome::Done);
             }
             let live = api.get_metadata_opt(&key.name).await?;

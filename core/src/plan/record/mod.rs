@@ -1,7 +1,7 @@
 //! Computes the recorded state: the status fields that later passes act on.
 //!
-//! A new field gets a line in [`next_record`], which computes it, and one in [`recorded_state`], which reads it back.
-//! If either needs more than a line, both functions go in a file named after the field.
+//! A new field gets a line in [`next_record`], which computes it, and one in [`recorded_state`], which reads it back
+//! into the snapshot. If either needs more than a line, both functions go in a file named after the field.
 
 pub(crate) mod backup;
 pub(crate) mod balance;

@@ -50,7 +50,8 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
     }
 }
 
-/// Whether two statuses agree on the last data loss and on every field that later passes read back.
+/// Whether two statuses agree on everything that must be stored before the next pass. The working specs can be written
+/// in the background, because earlier ones work too, and `MarkFormed` stores the final defaults itself.
 pub fn has_same_recorded_state(a: &ValkeyClusterStatus, b: &ValkeyClusterStatus) -> bool {
     recorded_state(a) == recorded_state(b)
         && (&a.hand_over, &a.functions, &a.last_loss) == (&b.hand_over, &b.functions, &b.last_loss)
