@@ -1,5 +1,6 @@
 //! Builds the backup condition, events and gauges.
 
+use super::event_notes::event_note;
 use super::names::{condition_reason, event_reason};
 use super::types::{BackupGauges, Problem};
 use crate::api::transfer_status::{BackupStatus, RecentBackup, VerificationResult};
@@ -59,8 +60,6 @@ fn describe_backup(backup: &RecentBackup) -> String {
 
 /// Returns the events for a backup that has just finished.
 pub(super) fn backup_events(pass: &FinishedPass<'_>, status: &ValkeyClusterStatus) -> Vec<EventNote> {
-    let event =
-        |warning, reason: &str, note| EventNote { warning, reason: reason.to_owned(), note, pod: None };
     let (Some(ended), Some(status)) = (ended_backup(pass), &status.backup) else {
         return Vec::new();
     };
@@ -69,12 +68,12 @@ pub(super) fn backup_events(pass: &FinishedPass<'_>, status: &ValkeyClusterStatu
             let completed = status
                 .recent
                 .first()
-                .map(|newest| event(false, event_reason::BACKUP_COMPLETED, describe_backup(newest)));
+                .map(|newest| event_note(false, event_reason::BACKUP_COMPLETED, describe_backup(newest)));
             let retention_warning =
-                warning.map(|why| event(true, StatusReason::RetentionFailed.as_str(), why));
+                warning.map(|why| event_note(true, StatusReason::RetentionFailed.as_str(), why));
             completed.into_iter().chain(retention_warning).collect()
         }
-        TransferResult::Failed(error) => vec![event(true, StatusReason::BackupFailed.as_str(), error)],
+        TransferResult::Failed(error) => vec![event_note(true, StatusReason::BackupFailed.as_str(), error)],
         TransferResult::Verified(_)
         | TransferResult::Loaded(_)
         | TransferResult::NeedsLayout(_)

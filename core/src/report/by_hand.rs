@@ -4,21 +4,15 @@ use std::collections::BTreeMap;
 
 use super::types::{Problem, short_list};
 use crate::api::{State, StatusReason, ValkeyClusterStatus};
-use crate::model::{NodeStep, Outcome, Snapshot, Step, StepResult, Target, acl};
+use crate::model::{NodeStep, Snapshot, Step, Target, acl};
+use crate::plan::record::FinishedPass;
 use crate::view::ClusterView;
 
 /// Returns the warnings for manual changes reverted in this pass.
-pub(super) fn undone_changes(
-    v: &ClusterView<'_>,
-    status: &ValkeyClusterStatus,
-    step_results: &[StepResult],
-    previous: &ValkeyClusterStatus,
-) -> Vec<Problem> {
-    let steps =
-        || step_results.iter().filter(|result| result.outcome == Outcome::Done).map(|d| &d.proposal.step);
-    let mut warnings = removed_password_warnings(v.snapshot, steps());
-    warnings.extend(steps().filter_map(restored_slots_warning));
-    warnings.extend(moved_slots_warning(v, status, previous));
+pub(super) fn undone_changes(pass: &FinishedPass<'_>, status: &ValkeyClusterStatus) -> Vec<Problem> {
+    let mut warnings = removed_password_warnings(pass.snapshot, pass.succeeded());
+    warnings.extend(pass.succeeded().filter_map(restored_slots_warning));
+    warnings.extend(moved_slots_warning(&pass.view, status, pass.last));
     warnings
 }
 

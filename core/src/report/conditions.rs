@@ -23,22 +23,21 @@ use crate::report::problems::is_healthy;
 /// Separates multiple problems in a message.
 const PROBLEM_SEPARATOR: &str = "; also: ";
 
-/// A condition without its transition time and observed generation.
-struct ConditionDraft {
-    type_: String,
-    status: &'static str,
-    reason: String,
-    message: String,
-}
-
+/// Returns a condition whose transition time and observed generation are left to [`finish_condition`].
 fn draft_condition(
     type_: &str,
     status: bool,
     reason: impl Into<String>,
     message: impl Into<String>,
-) -> ConditionDraft {
-    let status = if status { "True" } else { "False" };
-    ConditionDraft { type_: type_.to_owned(), status, reason: reason.into(), message: message.into() }
+) -> Condition {
+    Condition {
+        type_: type_.to_owned(),
+        status: if status { "True" } else { "False" }.to_owned(),
+        reason: reason.into(),
+        message: message.into(),
+        last_transition_time: api_time(Moment::default()),
+        observed_generation: None,
+    }
 }
 
 /// Returns all conditions for this pass. Except for `Ready`, `Progressing`, `ClusterFormed`,
@@ -68,7 +67,7 @@ pub(super) fn all_conditions(
     });
     let all =
         all.chain(backup).chain(journal).chain(paused_conditions(health)).chain(upgrade_condition(health));
-    let mut all: Vec<ConditionDraft> = all.chain(notice_conditions(health, unbalanced)).collect();
+    let mut all: Vec<Condition> = all.chain(notice_conditions(health, unbalanced)).collect();
     if let Some(error) = s.desired.source.error() {
         all.retain(|draft| !is_about_spec(&draft.type_));
         all.extend(stalled_conditions(error));
@@ -79,8 +78,8 @@ pub(super) fn all_conditions(
 }
 
 /// Returns a condition for each reason among the notices. Only `Unbalanced` has a reason other than its type.
-fn notice_conditions(health: &Health<'_, '_>, unbalanced: Option<&Unbalanced>) -> Vec<ConditionDraft> {
-    let mut drafts: Vec<ConditionDraft> = Vec::new();
+fn notice_conditions(health: &Health<'_, '_>, unbalanced: Option<&Unbalanced>) -> Vec<Condition> {
+    let mut drafts: Vec<Condition> = Vec::new();
     for notice in health.problems.iter().filter(|problem| problem.reason.severity() == Severity::Notice) {
         let type_ = notice.reason.as_str();
         let unbalanced = unbalanced.filter(|_| notice.reason == StatusReason::Unbalanced);
@@ -106,7 +105,7 @@ pub(super) fn invalid_spec_conditions(
     all
 }
 
-fn stalled_conditions(error: &str) -> [ConditionDraft; 3] {
+fn stalled_conditions(error: &str) -> [Condition; 3] {
     [(condition_type::READY, false), (condition_type::PROGRESSING, false), (condition_type::STALLED, true)]
         .map(|(type_, status)| draft_condition(type_, status, StatusReason::InvalidSpec.as_str(), error))
 }
@@ -164,7 +163,7 @@ pub(super) fn summarize_state(health: &Health<'_, '_>, conditions: &[Condition])
 /// Message about a cluster that is being deleted.
 const DELETING: &str = "Cluster is being deleted; no further changes";
 
-fn ready_condition(health: &Health<'_, '_>) -> ConditionDraft {
+fn ready_condition(health: &Health<'_, '_>) -> Condition {
     let not_ready =
         |reason: &str, message: String| draft_condition(condition_type::READY, false, reason, message);
     if is_healthy(health) {
@@ -219,7 +218,7 @@ fn healthy_message(health: &Health<'_, '_>) -> String {
     }
 }
 
-fn progressing_condition(health: &Health<'_, '_>) -> ConditionDraft {
+fn progressing_condition(health: &Health<'_, '_>) -> Condition {
     let draft = |status, reason: &str, message: String| {
         draft_condition(condition_type::PROGRESSING, status, reason, message)
     };
@@ -278,7 +277,7 @@ pub(super) fn listed_problems<'h>(health: &'h Health<'_, '_>) -> Vec<&'h Problem
     listed
 }
 
-fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
+fn degraded_condition(health: &Health<'_, '_>) -> Option<Condition> {
     let worst = health.degrading_problems().next()?;
     let messages: Vec<String> =
         listed_problems(health).iter().map(|problem| problem.advice.to_string()).collect();
@@ -290,7 +289,7 @@ fn degraded_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
     ))
 }
 
-fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {
+fn formed_condition(health: &Health<'_, '_>) -> Condition {
     let draft = |status, reason: &str, message: &str| {
         draft_condition(condition_type::CLUSTER_FORMED, status, reason, message)
     };
@@ -308,14 +307,14 @@ fn formed_condition(health: &Health<'_, '_>) -> ConditionDraft {
     }
 }
 
-fn slots_condition(health: &Health<'_, '_>) -> ConditionDraft {
+fn slots_condition(health: &Health<'_, '_>) -> Condition {
     let type_ = condition_type::SLOTS_ASSIGNED;
     if health.known_slots == SLOTS {
         return draft_condition(type_, true, condition_reason::ALL_SLOTS_ASSIGNED, "All slots assigned");
     }
     if health.view.snapshot.recorded.formation_complete && health.view.responding().next().is_none() {
-        let (reason, message) = (condition_reason::NO_ANSWER.to_owned(), "No node is responding".to_owned());
-        return ConditionDraft { type_: type_.to_owned(), status: "Unknown", reason, message };
+        let draft = draft_condition(type_, false, condition_reason::NO_ANSWER, "No node is responding");
+        return Condition { status: "Unknown".to_owned(), ..draft };
     }
     draft_condition(
         type_,
@@ -326,7 +325,7 @@ fn slots_condition(health: &Health<'_, '_>) -> ConditionDraft {
 }
 
 /// Returns the `UsersReady` condition, if the spec has any users.
-fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
+fn users_condition(health: &Health<'_, '_>) -> Option<Condition> {
     let desired_count = health.view.snapshot.desired.users.len();
     let state = health.users.as_ref()?;
     let draft = |status, reason: &str, message: String| {
@@ -358,7 +357,7 @@ fn users_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
 
 /// Returns the conditions for a paused cluster. `ReconciliationPaused` matches what the valkey-io
 /// operator sets for its pause annotation.
-fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionDraft> {
+fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = Condition> {
     let desired = &health.view.snapshot.desired;
     let message = format!("{}: the operator is only observing the cluster", desired.pause_message());
     let by_annotation = desired.paused && desired.paused_by_annotation;
@@ -372,7 +371,7 @@ fn paused_conditions(health: &Health<'_, '_>) -> impl Iterator<Item = ConditionD
 
 /// Returns the `Reconciling` condition while outdated Pods are being updated. Its reason matches the
 /// valkey-io operator's; `Progressing` shows the current stage.
-fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
+fn upgrade_condition(health: &Health<'_, '_>) -> Option<Condition> {
     let desired = &health.view.snapshot.desired;
     let (outdated_pods, total) = (health.outdated_pods, desired.members());
     let is_in_place = health.plan.waiting.iter().any(|wait| wait.stage == Stage::ResizingPods);
@@ -386,19 +385,13 @@ fn upgrade_condition(health: &Health<'_, '_>) -> Option<ConditionDraft> {
 /// Adds the observed generation and `lastTransitionTime`, which only changes when the condition's
 /// status does.
 fn finish_condition(
-    draft: ConditionDraft,
+    draft: Condition,
     generation: i64,
     now: Moment,
     previous: &ValkeyClusterStatus,
 ) -> Condition {
     let before = previous.conditions.iter().find(|c| c.type_ == draft.type_);
     let since = before.filter(|c| c.status == draft.status).map(|c| c.last_transition_time.clone());
-    Condition {
-        type_: draft.type_,
-        status: draft.status.to_owned(),
-        reason: draft.reason,
-        message: draft.message,
-        last_transition_time: since.unwrap_or_else(|| api_time(now)),
-        observed_generation: Some(generation),
-    }
+    let last_transition_time = since.unwrap_or_else(|| api_time(now));
+    Condition { last_transition_time, observed_generation: Some(generation), ..draft }
 }

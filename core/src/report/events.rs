@@ -27,18 +27,15 @@ pub(super) fn pass_events(
     losses: &[Loss],
 ) -> Vec<EventNote> {
     let (s, step_results, previous) = (pass.snapshot, pass.results, pass.last);
-    let mut all = step_events(step_results, previous);
-    all.extend(formation_events(step_results, previous));
+    let mut all = step_events(pass);
+    all.extend(formation_events(pass));
     all.extend(
         losses.iter().map(|loss| (warning_event(&loss.reason, loss.message.clone()).0, loss.pod.clone())),
     );
     all.extend(step_results.iter().filter_map(failure_event));
     all.extend(step_results.iter().filter_map(lowered_maxmemory_event));
-    all.extend(
-        by_hand::undone_changes(health.view, status, step_results, previous)
-            .into_iter()
-            .map(|p| warning_event(&p.reason, p.advice.to_string())),
-    );
+    let undone = by_hand::undone_changes(pass, status);
+    all.extend(undone.into_iter().map(|p| warning_event(&p.reason, p.advice.to_string())));
     all.extend(difference_events(status, previous));
     all.extend(failover_events(status, previous));
     all.extend(transition_events(health, status));

@@ -124,9 +124,6 @@ impl<'v, 'a> Health<'v, 'a> {
             shards: shards.map(|(state, number)| (state.to_owned(), count(number))).into(),
             members,
             worker_spread: self.worker_spread(),
-            tripped_fences: 0,
-            backup: None,
-            journal_lag: None,
             unconfirmed_write_age: lag::unconfirmed_write_age(self.view),
             replica_lags: lag::replica_lags(self.view),
             certificate_expires: self
@@ -137,6 +134,7 @@ impl<'v, 'a> Health<'v, 'a> {
                 .as_ref()
                 .and_then(|c| c.expires)
                 .map(|at| at.0 / 1000),
+            ..Gauges::default()
         }
     }
 

@@ -84,20 +84,15 @@ pub fn report(pass: &FinishedPass<'_>, Record { status: recorded, losses }: Reco
         ..recorded
     };
     let events = events::pass_events(pass, &health, &status, &losses);
-    let gauges = all_gauges(&health, &status);
+    let gauges = Gauges {
+        backup: backup::backup_gauges(s, status.backup.as_ref()),
+        journal_lag: journal::journal_lag(s, &status),
+        tripped_fences: count(fences::tripped_primaries(&health).len()).into(),
+        ..health.gauges()
+    };
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();
     let problems = conditions::listed_problems(&health).into_iter().cloned().collect();
     Report { status, events, gauges, unwanted_losses, load: health.load, problems, refusal_remedies }
-}
-
-fn all_gauges(health: &Health<'_, '_>, status: &ValkeyClusterStatus) -> Gauges {
-    let snapshot = health.view.snapshot;
-    Gauges {
-        backup: backup::backup_gauges(snapshot, status.backup.as_ref()),
-        journal_lag: journal::journal_lag(snapshot, status),
-        tripped_fences: count(fences::tripped_primaries(health).len()).into(),
-        ..health.gauges()
-    }
 }
 
 fn count(number: usize) -> i32 {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::event_notes::{EventWithPod, event_note, normal_event, warning_event};
 use super::failed_steps::actionable_reason;
 use super::names::event_reason;
-use crate::api::{StatusReason, ValkeyClusterStatus};
+use crate::api::StatusReason;
 use crate::model::quantity::format_count;
 use crate::model::step::DeletionPrecondition;
 use crate::model::transfer::Work;
@@ -13,6 +13,7 @@ use crate::model::{
     ApiStep, NodeStep, Object, Outcome, PodName, PodRef, Proposal, Reason, Step, StepFailure, StepResult,
     Target, TlsMode,
 };
+use crate::plan::record::FinishedPass;
 
 /// Maximum length in bytes of the object list in an event message, so that the whole message fits.
 const MAX_LIST_BYTES: usize = 900;
@@ -23,11 +24,10 @@ type StepsOfKind = (&'static str, Vec<String>, Option<PodName>);
 
 /// Returns one event per kind of step, listing all affected objects. Batching matters because a large
 /// cluster changes many objects at once.
-pub(super) fn step_events(step_results: &[StepResult], previous: &ValkeyClusterStatus) -> Vec<EventWithPod> {
-    let is_new_cluster = !previous.formed;
+pub(super) fn step_events(pass: &FinishedPass<'_>) -> Vec<EventWithPod> {
     let mut kinds: BTreeMap<(usize, &str), StepsOfKind> = BTreeMap::new();
-    for result in step_results.iter().filter(|result| result.outcome == Outcome::Done) {
-        if let Some((rank, reason, prefix, subject)) = event_for_step(&result.proposal, is_new_cluster) {
+    for result in pass.results.iter().filter(|result| result.outcome == Outcome::Done) {
+        if let Some((rank, reason, prefix, subject)) = event_for_step(&result.proposal, !pass.last.formed) {
             let (_, items, pod) = kinds.entry((rank, reason)).or_insert((prefix, Vec::new(), None));
             if !items.contains(&subject) {
                 items.push(subject);
@@ -43,24 +43,16 @@ pub(super) fn step_events(step_results: &[StepResult], previous: &ValkeyClusterS
 
 /// Returns summary events that count the formation steps. They use the same event reasons as the valkey-io
 /// project's operator.
-pub(super) fn formation_events(
-    step_results: &[StepResult],
-    previous: &ValkeyClusterStatus,
-) -> impl Iterator<Item = EventWithPod> {
-    let steps = || {
-        step_results
-            .iter()
-            .filter(|result| result.outcome == Outcome::Done)
-            .map(|result| &result.proposal.step)
-    };
+pub(super) fn formation_events(pass: &FinishedPass<'_>) -> impl Iterator<Item = EventWithPod> {
     let count = |predicate: fn(&Step) -> bool| {
-        steps().filter(|s| predicate(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len()
+        pass.succeeded().filter(|s| predicate(s)).filter_map(pod_of).collect::<BTreeSet<_>>().len()
     };
     let introduced = count(|s| matches!(s, Step::Node(NodeStep::Meet { .. })));
     let primaries = count(|s| matches!(s, Step::Node(NodeStep::AssignSlots { .. })));
     let replicas = count(|s| matches!(s, Step::Node(NodeStep::Replicate { .. })));
-    let is_new = !previous.formed;
-    let secrets = usize::from(is_new && steps().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))));
+    let secrets = usize::from(
+        !pass.last.formed && pass.succeeded().any(|s| *s == Step::Api(ApiStep::Apply(Object::Secret))),
+    );
     let all = [
         (secrets, event_reason::INTERNAL_SECRETS_CREATED, "Created the system user passwords".to_owned()),
         (

@@ -92,7 +92,7 @@ pub fn next_record(
         last_loss: changed_loss.or_else(|| known_loss.or(last.last_loss.as_ref()).cloned()),
         restore: restore::closed_for_rewind(v, rewind.as_ref()).or(restore),
         last_restore: ended_load.or_else(|| last.last_restore.clone()),
-        last_verification: verification::last_verification(pass),
+        last_verification: verification::ended_verification(pass).or_else(|| last.last_verification.clone()),
         reported: Reported { known_faults, ..Reported::default() },
         backup,
         rewind,

@@ -28,7 +28,7 @@ impl<'a> FinishedPass<'a> {
     }
 
     /// Returns the steps that have succeeded.
-    pub(super) fn succeeded(&self) -> impl Iterator<Item = &Step> {
+    pub(crate) fn succeeded(&self) -> impl Iterator<Item = &Step> {
         self.results
             .iter()
             .filter(|result| result.outcome == Outcome::Done)

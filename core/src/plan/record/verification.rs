@@ -6,11 +6,6 @@ use crate::api::transfer_status::{BackupStatus, LastVerification, VerificationRe
 use crate::model::quantity::format_count;
 use crate::model::transfer::{LATEST, TransferResult, VerificationRecord, Verified, Work};
 
-/// Returns the new `status.lastVerification`: the verification that has just ended, or else the previous value.
-pub(super) fn last_verification(pass: &FinishedPass<'_>) -> Option<LastVerification> {
-    ended_verification(pass).or_else(|| pass.last.last_verification.clone())
-}
-
 /// Updates `status.backup.failedVerification`. Only a verification of the newest backup sets or clears it.
 /// The result for an older backup or a mistyped name is ignored.
 pub(super) fn record_failed_verification(pass: &FinishedPass<'_>, status: &mut BackupStatus) {
@@ -25,7 +20,7 @@ pub(super) fn record_failed_verification(pass: &FinishedPass<'_>, status: &mut B
 }
 
 /// Returns the result of a verification whose Pod has ended or could not be created.
-fn ended_verification(pass: &FinishedPass<'_>) -> Option<LastVerification> {
+pub(super) fn ended_verification(pass: &FinishedPass<'_>) -> Option<LastVerification> {
     let is_verification = |work: &Work| matches!(work, Work::Verify { .. });
     let ended =
         ended_run(pass, is_verification, pass.snapshot.recorded.verification.as_ref().map(|last| &last.run));
