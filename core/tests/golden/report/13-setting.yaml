@@ -58,8 +58,8 @@ nodes:
   worker: w0
 observedGeneration: 2
 problems:
-- next: correct spec.config
-  problem: "spec.config: Valkey 9.1.5 has no setting \"maxmemry\"; correct or remove it"
+- next: correct or remove it
+  problem: "spec.config: Valkey 9.1.5 has no setting \"maxmemry\""
   reason: SettingRefused
 readyShards: 3
 reason: SettingRefused
