@@ -51,9 +51,6 @@ use user_secrets::UserSecret;
 /// in 0.5 s.
 pub const MAX_LOW_TIMEOUT_NODES: usize = 40;
 
-/// For each setting or user applied to a running node: the value sent, and the value read back or the node's error.
-pub type AppliedSettings = Arc<Mutex<acl::AppliedValues>>;
-
 /// One cluster's in-memory state.
 #[derive(Debug, Default)]
 pub struct ClusterMemory {
@@ -88,7 +85,7 @@ pub struct ClusterMemory {
     /// The last pass's start time, and how many connections to this cluster the monitors had lost by then.
     pub last_pass: Option<(Instant, u64)>,
     /// The settings and users applied to each node, with the values that it reported back.
-    pub applied: AppliedSettings,
+    pub applied: Arc<Mutex<acl::AppliedValues>>,
     /// Whether the namespace is being deleted. Set when the cached namespace is terminating, or when the API
     /// server refuses to create a Pod for that reason.
     pub is_namespace_deleted: bool,

@@ -5,6 +5,7 @@
 
 pub mod ids;
 pub mod memory_limit;
+mod parts;
 pub mod plan;
 pub(crate) mod pre_stop;
 pub mod scheduling;
@@ -14,9 +15,8 @@ pub mod transfer;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource, KeyToPath,
-    ObjectFieldSelector, Pod, PodReadinessGate, PodSecurityContext, PodSpec, SeccompProfile,
-    SecretVolumeSource, SecurityContext, Volume, VolumeMount,
+    ConfigMapVolumeSource, Container, EnvVar, EnvVarSource, KeyToPath, ObjectFieldSelector, Pod,
+    PodReadinessGate, PodSecurityContext, PodSpec, SeccompProfile, SecretVolumeSource, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
@@ -37,6 +37,7 @@ use super::valkey_conf::{
 use crate::model::rollout::Resources;
 use crate::model::{Desired, Fingerprint, PodName, Revision, Shard};
 use crate::resources::pod::ids::PodIds;
+use crate::resources::pod::parts::{container_security, tcp_port, unless_empty};
 use crate::resources::pod::plan::{PodPlan, SERVER};
 
 /// Name of the certificate volume. A Pod without it does not use TLS.
@@ -124,10 +125,6 @@ fn pod_spec(desired: &Desired, plan: &PodPlan) -> PodSpec {
     }
 }
 
-fn unless_empty<T: Clone>(items: &[T]) -> Option<Vec<T>> {
-    (!items.is_empty()).then(|| items.to_vec())
-}
-
 /// Returns the server's command line. Modules are passed here rather than in `valkey.conf`, because the kubelet
 /// may mount a stale copy of its `ConfigMap`.
 fn server_command(desired: &Desired) -> Vec<String> {
@@ -173,19 +170,6 @@ fn server_container(desired: &Desired) -> Container {
         volume_mounts: Some(mounts.collect()),
         ..Default::default()
     }
-}
-
-fn tcp_port(name: &str, number: i32) -> ContainerPort {
-    ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: number,
-        protocol: Some("TCP".to_owned()),
-        ..Default::default()
-    }
-}
-
-fn env_var(name: &str, value: &str) -> EnvVar {
-    EnvVar { name: name.to_owned(), value: Some(value.to_owned()), value_from: None }
 }
 
 fn env_from_field(name: &str, path: &str) -> EnvVar {
@@ -248,15 +232,6 @@ fn pod_security(configured: &PodSecurityContext, ids: PodIds) -> PodSecurityCont
             .clone()
             .or_else(|| Some(SeccompProfile { type_: "RuntimeDefault".to_owned(), localhost_profile: None })),
         ..configured.clone()
-    }
-}
-
-fn container_security() -> SecurityContext {
-    SecurityContext {
-        allow_privilege_escalation: Some(false),
-        read_only_root_filesystem: Some(true),
-        capabilities: Some(Capabilities { drop: Some(vec!["ALL".to_owned()]), add: None }),
-        ..Default::default()
     }
 }
 

@@ -7,8 +7,8 @@
 use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, SecretKeySelector, SecurityContext};
 use serde_json::Value;
 
+use super::parts::{container_security, env_var, tcp_port, unless_empty};
 use super::plan::SERVER;
-use super::{container_security, env_var, tcp_port, unless_empty};
 use crate::model::{Desired, Exporter};
 use crate::resources::labels::secret_name;
 use crate::resources::system_users::EXPORTER_USER;

@@ -15,10 +15,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::ids::PodIds;
+use super::parts::{container_security, env_var, unless_empty};
 use super::scheduling::{HOSTNAME, LINUX, OS, affinity_term, node_requirement};
-use super::{
-    container_security, env_var, key_files, pod_security, secret_source, secret_volume, unless_empty,
-};
+use super::{key_files, pod_security, secret_source, secret_volume};
 use crate::model::quantity::{MEMORY, parse_whole_units};
 use crate::model::transfer::{Follow, Place, PodSettings, SecretUse, Task, TransferKind, Work};
 use crate::model::{Desired, WorkerName};
