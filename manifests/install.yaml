@@ -894,7 +894,7 @@ spec:
                     nullable: true
                     type: boolean
                   giveUpShardAfterSeconds:
-                    description: "For caches: time (at least the node timeout) after which a shard with no reachable copy restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`."
+                    description: "For caches: time (at least `status.minorityTimeoutMs`) after which a shard with no reachable copy restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`."
                     format: int32
                     maximum: 86400.0
                     minimum: 1.0
@@ -3369,6 +3369,11 @@ spec:
               message:
                 description: What the reason means for this cluster, and what to do.
                 type: string
+              minorityTimeoutMs:
+                description: How long a primary that is cut off from the majority can accept writes.
+                format: int64
+                nullable: true
+                type: integer
               nodes:
                 description: Where each node runs or ran, so that it is still known after its Pod is gone.
                 items:

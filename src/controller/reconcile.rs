@@ -84,7 +84,7 @@ pub async fn reconcile(cluster: Arc<ValkeyCluster>, ctx: Arc<Ctx>) -> Result<Act
         // a status write if the recorded state has changed.
         report(&pass, record)
     };
-    let api_wait = ApiWait::new(ctx, &snapshot.desired.key, snapshot.desired.node_timeout_ms(), memory);
+    let api_wait = ApiWait::new(ctx, &snapshot.desired, &snapshot.recorded, memory);
     api_wait
         .run(Box::pin(publish(ctx, cluster, &last.status, &plan, &results, report, memory)))
         .await

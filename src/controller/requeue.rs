@@ -122,6 +122,10 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     let probations =
         end.history.unreliable_workers.values().filter(|incidents| incidents.is_on_probation(now));
     delay = probations.map(|worker| worker.probation_ends.duration_since(now)).fold(delay, Duration::min);
+    // Nor that the short ping interval is not needed anymore.
+    if let Some(idle_at) = end.history.pings.idle_at().filter(|at| *at > now) {
+        delay = delay.min(idle_at.duration_since(now));
+    }
     // Monitors only report changes in memory, but a node that stays fragmented is replaced.
     if !snapshot.history.memory.pressure.is_empty() {
         delay = delay.min(MAX_POLL_INTERVAL);

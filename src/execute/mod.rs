@@ -40,7 +40,7 @@ pub async fn execute(
         memory.connections.migration.retain(&BTreeSet::new());
     }
     let nodes = valkey_executor(ctx, snapshot, memory);
-    let api_wait = ApiWait::new(ctx, &snapshot.desired.key, snapshot.desired.node_timeout_ms(), memory);
+    let api_wait = ApiWait::new(ctx, &snapshot.desired, &snapshot.recorded, memory);
     let executor =
         Executor { ctx, snapshot, api_wait, memory: Mutex::new(memory), nodes, owner: OnceCell::new() };
     let results = lanes::run_in_lanes(&plan.steps, |step| executor.run_step(step)).await;

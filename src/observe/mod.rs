@@ -35,7 +35,6 @@ pub(crate) use self::objects::{endpoint_slice_changes, surplus_budgets};
 use crate::api::ValkeyCluster;
 use crate::error::Result;
 use crate::model::monitors::MonitorState;
-use crate::model::node_timeout::min_node_timeout_ms;
 use crate::model::{Desired, Functions, SecretState, Snapshot, ValkeyState};
 use crate::resources;
 use crate::resources::addresses::ServiceSummary;
@@ -61,7 +60,7 @@ pub async fn observe(
     memory: &mut ClusterMemory,
 ) -> Result<Snapshot> {
     Box::pin(repeats::check_cache(ctx, &spec.key, &mut memory.history.observations.repeats)).await;
-    let api_wait = ApiWait::new(ctx, &spec.key, min_node_timeout_ms(&spec), memory);
+    let api_wait = ApiWait::new(ctx, &spec, &last.recorded, memory);
     let ObservedMembers { mut snapshot, is_urgent } =
         Box::pin(observe_members(ctx, cluster, last, spec, &api_wait, memory)).await?;
     // The remaining reads depend on the members' reports.
@@ -130,7 +129,7 @@ async fn observe_members(
     // slots to any node, so reading in this order never shows slots without the annotation.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);
 
-    let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &nodes, &history, now);
+    let is_urgent = memory.is_last_pass || nodes::is_failover_urgent(&spec, &recorded, &nodes, &history, now);
     if !is_urgent {
         let reads = async {
             pod_events::explain_slow_starts(ctx, &spec.key.namespace, now, &mut cached.pods, memory).await;
@@ -196,6 +195,7 @@ fn monitor_state(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> MonitorSt
     MonitorState {
         slow: ctx.monitors.slow(&spec.key),
         unacknowledged: ctx.monitors.unacknowledged(&spec.key),
+        late_reply_at: ctx.monitors.late_reply_at(&spec.key, ctx.clock.now()),
         last_contacts: ctx.monitors.last_contacts(&spec.key),
         offsets: ctx.monitors.offsets(&spec.key, ctx.clock.now()),
         own_worker: ctx.own_worker.get().cloned(),

@@ -7,8 +7,9 @@ use super::sampled::{self, ProbeContext, ProbeOptions};
 use super::valkey::{Probe, ProbeLimits};
 use super::{addresses, certificates, functions};
 use crate::model::history::UNREACHABLE;
+use crate::model::minority::expected_stop_ms;
 use crate::model::node::one_per_peer_list;
-use crate::model::node_timeout::min_node_timeout_ms;
+use crate::model::ping_interval::interval_after_late_reply_ms;
 use crate::model::pod::running_pods_by_address;
 use crate::model::{
     Desired, Moment, NodeId, NodeReport, ObservationHistory, Observed, Phase, Pod, PodName, PodUid,
@@ -20,8 +21,8 @@ use crate::state::context::Ctx;
 use crate::state::history::PassHistory;
 use crate::state::sampling::{Sampling, ShardMembership};
 
-/// How long beyond the node timeout a failover stays urgent after a slot owner is lost, in milliseconds.
-const URGENCY_MARGIN_MS: i64 = 3_000;
+/// How long beyond the minority timeout a failover stays urgent after a slot owner is lost, in milliseconds.
+const URGENCY_MARGIN_MS: i64 = 2_000;
 
 /// Node reports, keyed by Pod UID.
 type Reports = BTreeMap<PodUid, Observed<NodeReport>>;
@@ -91,10 +92,11 @@ pub(super) async fn probe_members(
     reports
 }
 
-/// Whether some node lists a slot owner that did not reply, and this began less than the node timeout plus
+/// Whether some node lists a slot owner that did not reply, and this began less than the minority timeout plus
 /// `URGENCY_MARGIN_MS` ago. If so, the pass handles only the failover.
 pub(super) fn is_failover_urgent(
     spec: &Desired,
+    recorded: &RecordedState,
     nodes: &Reports,
     history: &ObservationHistory,
     now: Moment,
@@ -105,7 +107,7 @@ pub(super) fn is_failover_urgent(
     listed_peers.any(|(id, peer)| !peer.slots.is_empty() && !replying.contains(id))
         && history
             .primary_missing_since
-            .is_none_or(|since| now.since(since) < i64::from(min_node_timeout_ms(spec)) + URGENCY_MARGIN_MS)
+            .is_none_or(|since| now.since(since) < expected_stop_ms(spec, recorded) + URGENCY_MARGIN_MS)
 }
 
 /// Adds the function libraries of the slot owners to the snapshot.
@@ -144,4 +146,5 @@ pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &mut Clust
     let pods = snapshot.kubernetes.pods.values();
     let levels = pods.filter_map(|pod| Some((pod.uid.clone(), snapshot.pressure_levels(pod)?))).collect();
     ctx.monitors.set_pressure_levels(&snapshot.desired.key, &levels);
+    ctx.monitors.set_short_ping_interval(&snapshot.desired.key, interval_after_late_reply_ms(snapshot));
 }

@@ -1,5 +1,4 @@
-//! Observes all nodes concurrently and with timeouts, using one connection and one command pipeline per
-//! node.
+//! Observes all nodes concurrently and with timeouts, using one connection per node.
 //!
 //! All commands are read-only. An unresponsive node is recorded with its failure kind rather than
 //! returned as an error, so that it never blocks work on the other nodes.
@@ -30,10 +29,8 @@ use crate::valkey::protocol::{
     parse_cluster_nodes, parse_slot_migrations,
 };
 
-/// Position of `CLUSTER GETSLOTMIGRATIONS` in the pipeline.
-const MIGRATIONS_INDEX: usize = 4;
 /// Position of `ACL LIST` in the pipeline.
-const USERS_INDEX: usize = 5;
+const USERS_INDEX: usize = 4;
 /// The setting that holds a node's replication password. Only the password's digest is kept.
 const PRIMARY_PASSWORD: &str = "primaryauth";
 
@@ -168,12 +165,12 @@ async fn connect_and_read(
     read_report(node.as_ref(), setting_names).await
 }
 
-/// Reads a node's report with one pipeline.
+/// Reads a node's report.
 pub async fn read_report(node: &dyn Connection, setting_names: &[String]) -> Result<NodeReport, ValkeyError> {
     read_report_and_counters(node, setting_names).await.map(|(report, _)| report)
 }
 
-/// Reads a node's report and its cluster-wide counters with one pipeline.
+/// Reads a node's report and its cluster-wide counters.
 pub(super) async fn read_report_and_counters(
     node: &dyn Connection,
     setting_names: &[String],
@@ -195,21 +192,12 @@ pub(super) async fn read_report_and_counters(
             "modules",
         ],
         vec!["ACL", "GETUSER", REPLICATION_USER],
-        vec!["CLUSTER", "GETSLOTMIGRATIONS"],
         vec!["ACL", "LIST"],
     ];
     if !setting_names.is_empty() {
         pipeline.push(config_get);
     }
     let mut replies = node.call_many(&pipeline).await;
-    // Treat the migration list as empty if it is unavailable. Versions before 9.0 lack the command, and
-    // a loading node rejects it while answering the rest of the pipeline (measured on 9.1.2).
-    let is_loading = matches!(replies.get(MIGRATIONS_INDEX), Some(Err(ValkeyError::Loading)));
-    let is_unavailable =
-        |a: &Result<Reply, ValkeyError>| a.as_ref().is_err_and(ValkeyError::is_unknown_command) || is_loading;
-    if let Some(reply) = replies.get_mut(MIGRATIONS_INDEX).filter(|a| is_unavailable(a)) {
-        *reply = Ok(Reply::List(Vec::new()));
-    }
     // A node set up by an earlier release does not yet permit the operator to run `ACL LIST`.
     if let Some(reply) = replies.get_mut(USERS_INDEX).filter(|a| matches!(a, Err(ValkeyError::Denied(_)))) {
         *reply = Ok(Reply::Nil);
@@ -223,17 +211,32 @@ pub(super) async fn read_report_and_counters(
     let info = Info::parse(&next_reply()?.lossy_text()?)?;
     let user = AclUser::parse(&next_reply()?)?;
     let can_replicate = user.is_some_and(|user| user.is_on() && may_import(&user, &info));
-    let now_us = info.number::<i64>("server_time_usec")?;
-    let migrations = parse_slot_migrations(&next_reply()?, now_us)?;
     let users = match next_reply()? {
         Reply::Nil => None,
         list => Some(parse_acl_list(&list)?),
     };
     let mut config = if setting_names.is_empty() { BTreeMap::new() } else { next_reply()?.text_fields()? };
     let primary_password = primary_password(&mut config);
-    let report = assemble_report(nodes, cluster, &info, migrations, can_replicate, config)?;
-    let loading = report.loading || is_loading;
+    let migrations = read_slot_migrations(node, &info).await?;
+    let loading = migrations.is_none() || info.is_loading();
+    let report =
+        assemble_report(nodes, cluster, &info, migrations.unwrap_or_default(), can_replicate, config)?;
     Ok((NodeReport { loading, users, primary_password, ..report }, cluster.counters()))
+}
+
+/// Returns the node's atomic slot migrations, or `None` if it has started to load since `info`. It is only asked if it
+/// can answer, since an error reply would count in its `errorstats`.
+async fn read_slot_migrations(
+    node: &dyn Connection,
+    info: &Info,
+) -> Result<Option<Vec<SlotMigration>>, ValkeyError> {
+    if info.version()? < SLOT_MIGRATION_SINCE || info.is_loading() {
+        return Ok(Some(Vec::new()));
+    }
+    match node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await {
+        Err(ValkeyError::Loading) => Ok(None),
+        reply => parse_slot_migrations(&reply?, info.number("server_time_usec")?).map(Some),
+    }
 }
 
 /// Returns the command that reads these settings and the replication password.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::ClusterMemory;
 use super::context::Ctx;
-use crate::model::ClusterKey;
-use crate::model::node_timeout::minority_stops_after_ms;
+use crate::model::minority::expected_stop_ms;
 use crate::model::snapshot::API_UNRESPONSIVE_MS;
+use crate::model::{ClusterKey, Desired, Moment, RecordedState};
 
 const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(API_UNRESPONSIVE_MS.unsigned_abs());
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,16 +26,20 @@ pub(crate) struct ApiWait<'a> {
 }
 
 impl<'a> ApiWait<'a> {
-    pub(crate) fn new(ctx: &'a Ctx, key: &ClusterKey, node_timeout_ms: u32, memory: &ClusterMemory) -> Self {
+    pub(crate) fn new(
+        ctx: &'a Ctx,
+        spec: &Desired,
+        recorded: &RecordedState,
+        memory: &ClusterMemory,
+    ) -> Self {
         let history = &memory.history.observations;
         let latest_loss =
             history.unreachable_since.values().chain(history.maybe_outnumbered_since.values()).max();
-        // The time after which a primary that is cut off from the majority stops accepting writes.
-        let stops_after_ms = minority_stops_after_ms(node_timeout_ms);
+        let is_recent = |since: &Moment| ctx.clock.now().since(*since) < expected_stop_ms(spec, recorded);
         Self {
             ctx,
-            key: key.clone(),
-            has_recent_loss: latest_loss.is_some_and(|since| ctx.clock.now().since(*since) < stops_after_ms),
+            key: spec.key.clone(),
+            has_recent_loss: latest_loss.is_some_and(is_recent),
             losses: memory.last_pass.map_or(0, |(_, losses)| losses),
         }
     }

@@ -66,6 +66,7 @@ impl PassHistory {
         let shards = ShardMembership::new(snapshot.kubernetes.pods.values(), snapshot.desired.copies());
         let steps = results.iter().map(|result| &result.proposal.step);
         self.sampler.request_full_reports(steps, &plan.waiting, &shards);
+        self.observations.pings.record(snapshot, !plan.is_complete());
         self.observations.progress.record(plan, snapshot.desired.generation, snapshot.now);
     }
 }

@@ -286,6 +286,7 @@ fn changed_shards(step: &Step) -> Vec<Shard> {
     match command {
         // A summary contains these settings, and a comparison changes nothing.
         NodeStep::Configure { .. }
+        | NodeStep::SetPingInterval { .. }
         | NodeStep::UpdateReplicationPassword { .. }
         | NodeStep::CompareCopies { .. } => Vec::new(),
         _ if let Some([on, to]) = step.migration_ends() => vec![on.shard, to.shard],

@@ -13,6 +13,7 @@ use super::protocol::reply::Reply;
 use super::protocol::{AclUser, ClusterInfo, Info, parse_acl_list, parse_slot_migrations};
 use crate::model::acl::AclList;
 use crate::model::node::{NODENAME, RELEASED_PREFIX};
+use crate::model::valkey_config::{PING_INTERVAL, SLOT_MIGRATION_SINCE};
 use crate::model::{MigrationState, NodeId, PodUid, Slots, TlsMode};
 
 /// How a replica takes over from its primary.
@@ -82,6 +83,11 @@ pub async fn config_set(
     let pairs = settings.iter().flat_map(|(k, v)| [k.as_str(), v.as_str()]);
     let argv: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(pairs).collect();
     node.call(&argv).await?.ok()
+}
+
+/// Sets `cluster-ping-interval`, in milliseconds. Pings that are then due go out within 100 ms.
+pub async fn set_ping_interval(node: &dyn Connection, ms: u32) -> Result<(), ValkeyError> {
+    node.call(&["CONFIG", "SET", PING_INTERVAL, &ms.to_string()]).await?.ok()
 }
 
 /// Switches a node to plain text or TLS with one `CONFIG SET`.
@@ -194,12 +200,12 @@ pub async fn is_importing_slots(node: &dyn Connection) -> Result<bool, ValkeyErr
 }
 
 async fn runs_slot_migration(node: &dyn Connection, incoming: bool) -> Result<bool, ValkeyError> {
-    match node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await {
-        Err(error) if error.is_unknown_command() => Ok(false),
-        reply => Ok(parse_slot_migrations(&reply?, 0)?
-            .iter()
-            .any(|job| job.incoming == incoming && job.state == MigrationState::Running)),
+    // An older node would count the unknown command as an error.
+    if info(node, &["server"]).await?.version()? < SLOT_MIGRATION_SINCE {
+        return Ok(false);
     }
+    let jobs = parse_slot_migrations(&node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await?, 0)?;
+    Ok(jobs.iter().any(|job| job.incoming == incoming && job.state == MigrationState::Running))
 }
 
 /// `CLUSTER CANCELSLOTMIGRATIONS`. The slots stay on this node. Succeeds if no migration is in

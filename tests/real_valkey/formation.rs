@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use kube::ResourceExt;
 use ledger::cluster_check::{ClusterCheck, Expected};
-use ledger::resp::Access;
+use ledger::resp::{Access, Connection};
 use simulation::sim::run::script::TargetPod;
 use testkit::suite::{is_full_suite, time_slack};
 use testkit::valkey::binaries_by_version;
@@ -42,6 +42,7 @@ async fn forms_quickly_and_replaces_lost_replica() {
             wait_until_formed(&mut world).await;
             times.push(began.elapsed());
             wait_until_settled(&mut world, began).await;
+            assert_no_error_replies(&world).await;
             kill_and_replace_replica(&mut world).await;
         }
         times.sort();
@@ -68,6 +69,19 @@ async fn unformed_cluster(version: Version) -> World {
     }
     tokio::time::sleep(WARM_UP).await;
     world
+}
+
+/// Checks that the operator has caused no error reply. The clients cause redirects, and are refused during formation.
+async fn assert_no_error_replies(world: &World) {
+    for (_, addr) in world.machines.running() {
+        let mut node = Connection::open(&Access::default(), addr, WAIT_TIMEOUT).await.unwrap();
+        let reply = node.call(&["INFO", "errorstats"], WAIT_TIMEOUT).await.unwrap();
+        let counters = reply.text().unwrap().lines().filter_map(|line| line.strip_prefix("errorstat_"));
+        let is_for_client =
+            |counter: &&str| counter.starts_with("MOVED:") || counter.starts_with("CLUSTERDOWN:");
+        let errors: Vec<&str> = counters.filter(|counter| !is_for_client(counter)).collect();
+        assert!(errors.is_empty(), "{addr} has replied {errors:?}");
+    }
 }
 
 /// Kills a replica, force-deletes its Pod and waits for the replacement.

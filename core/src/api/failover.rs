@@ -47,7 +47,7 @@ pub struct FailoverSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fencing: Option<bool>,
 
-    /// For caches: time (at least the node timeout) after which a shard with no reachable copy
+    /// For caches: time (at least `status.minorityTimeoutMs`) after which a shard with no reachable copy
     /// restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`. If no
     /// primary responds, the worker must also be NotReady. If unset, the operator waits until a
     /// copy returns or you declare its worker dead.

@@ -112,10 +112,10 @@ pub struct ValkeyClusterSpec {
     /// cluster stays Ready and reports `SettingRefused`. If no node is running the image yet, the
     /// first Pod exits with `CrashLoop` instead.
     ///
-    /// Five defaults differ from Valkey's. `cluster-node-timeout` (500 to 60000) is 6000 ms, or
-    /// more for large nodes and clusters. `cluster-ping-interval` is 250 ms, or more for large
-    /// clusters. `cluster-require-full-coverage` and `rdbcompression` are `no`, and
-    /// `repl-diskless-sync-delay` is 0.
+    /// Six defaults differ from Valkey's. `cluster-node-timeout` (500 to 60000) is 6000 ms, or
+    /// more for large nodes and clusters. `cluster-ping-interval` is shortened during changes and
+    /// faults. `cluster-require-full-coverage`, `crash-memcheck-enabled` and `rdbcompression` are
+    /// `no`, and `repl-diskless-sync-delay` is 0.
     ///
     /// The memory limit determines the defaults for `maxmemory` (65% of the limit),
     /// `maxmemory-clients`, `repl-backlog-size` and the replica output buffer. `maxmemory` cannot

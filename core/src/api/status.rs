@@ -196,6 +196,10 @@ pub struct ValkeyClusterStatus {
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub nodes: Vec<NodeRecord>,
 
+    /// How long a primary that is cut off from the majority can accept writes. It falls only while all nodes respond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub minority_timeout_ms: Option<i64>,
+
     /// Each shard's slots, Pods and workers. Workers are omitted if their names exceed 384 KiB
     /// (over 1,500 Pods).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -32,11 +32,6 @@ impl EffectiveSpec {
         node_timeout::node_timeout_ms(&self.spec, self.node_size)
     }
 
-    /// See [`node_timeout::minority_stops_after_ms`].
-    pub fn minority_stops_after_ms(&self) -> i64 {
-        node_timeout::minority_stops_after_ms(self.node_timeout_ms())
-    }
-
     /// See [`node_timeout::large_key_ms`].
     pub fn large_key_ms(&self) -> u32 {
         node_timeout::large_key_ms(&self.spec, self.node_size)

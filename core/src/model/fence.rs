@@ -38,12 +38,6 @@ pub const FENCED_AFTER_MS: i64 = (LAG_S.cast_signed() + 2) * 1000;
 /// replica, and stops acknowledging this long after the real replicas do.
 pub const JOURNAL_DELAY_MS: i64 = 2_000;
 
-/// The longest write pause on a lost primary's replicas, in milliseconds. It keeps a newly elected replica from
-/// accepting writes before the old primary detects that it is in a minority and stops serving. The pause starts no
-/// earlier than this long before the old primary must have stopped, because a pause also delays replication if the
-/// primary returns.
-pub const MAX_REPLICA_PAUSE_MS: i64 = 4_500;
-
 /// How long the leader keeps renewing fences after it last renewed its Lease, in milliseconds. This
 /// tolerates one failed Lease renewal, and the fences still trip long before another process can
 /// acquire the Lease.

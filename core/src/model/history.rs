@@ -17,6 +17,7 @@ use super::incidents::Incidents;
 use super::lag::LagHistory;
 use super::lost_writes::LossHistory;
 use super::memory_pressure::history::MemoryHistory;
+use super::ping_interval::PingHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
 use super::repeats::Repeats;
@@ -108,6 +109,8 @@ pub struct ObservationHistory {
     pub slots_unowned_since: Option<Moment>,
     /// Tracks whether reconciliation is making progress.
     pub progress: Progress,
+    /// Whether the short ping interval is needed, and since when it has been in effect.
+    pub pings: PingHistory,
     /// Steps whose effect keeps being reverted.
     pub repeats: Repeats,
     /// Workers that a member could not move to because its Pod was not scheduled there. An attempt's time is its

@@ -13,6 +13,7 @@
 use super::failover_settings::FailoverMode;
 use super::ids::NodeId;
 use super::leadership::LeadershipState;
+use super::minority;
 use super::snapshot::Snapshot;
 
 /// A node whose address refuses connections.
@@ -38,7 +39,7 @@ pub fn refusal_proves_stop(s: &Snapshot, node: RefusingNode<'_>) -> bool {
         RefusingNode::WithPod => !may_be_firewall,
         RefusingNode::PodlessPrimary(id) => {
             let lost_ms = s.history.lost_primaries.get(id).map_or(0, |since| s.now.since(*since));
-            !may_be_firewall || lost_ms >= s.desired.minority_stops_after_ms()
+            !may_be_firewall || lost_ms >= minority::stops_after_ms(s)
         }
         RefusingNode::PodlessReplica => true,
         RefusingNode::Departed { is_primary_missing } => !may_be_firewall || !is_primary_missing,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fence::LastContact;
 use super::full_sync::GuardState;
-use super::ids::{PodUid, WorkerName};
+use super::ids::{Moment, PodUid, WorkerName};
 use super::offset_log::OffsetSample;
 
 /// The current state of the node monitors and fork guards.
@@ -15,6 +15,8 @@ pub struct MonitorState {
     /// Pods whose hosts have stopped acknowledging the operator's TCP packets. The kernel acknowledges
     /// them even if Valkey is busy, so these workers are down or partitioned from the operator.
     pub unacknowledged: BTreeSet<PodUid>,
+    /// When a node last kept its monitor waiting for a reply.
+    pub late_reply_at: Option<Moment>,
     /// The last reading from each Pod to which the operator has lost its monitoring connection.
     pub last_contacts: BTreeMap<PodUid, LastContact>,
     /// The last few readings that showed new writes on each primary, oldest first. They outlast a lost connection.

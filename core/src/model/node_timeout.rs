@@ -23,10 +23,6 @@ const TIMEOUT_MS_PER_GIB: u64 = 125;
 /// the timeout keeps that at 40 pings per second in a cluster of any size.
 const TIMEOUT_MS_PER_NODE: u64 = 50;
 
-/// Milliseconds that a primary needs after the node timeout to notice that it is in a minority: its next
-/// ping, and the next run of `clusterCron`.
-const MINORITY_MARGIN_MS: i64 = 1_000;
-
 /// Returns the `cluster-node-timeout` in milliseconds for nodes of `node_size` bytes.
 pub fn node_timeout_ms(spec: &Desired, node_size: u64) -> u32 {
     configured_or_default_ms(spec, node_size, NODE_TIMEOUT_MS)
@@ -41,11 +37,6 @@ pub fn min_node_timeout_ms(spec: &Desired) -> u32 {
 /// the node timeout, but the default may be as low as `LARGE_KEY_MS` instead of `NODE_TIMEOUT_MS`.
 pub fn large_key_ms(spec: &Desired, node_size: u64) -> u32 {
     configured_or_default_ms(spec, node_size, LARGE_KEY_MS)
-}
-
-/// Returns the milliseconds after which a primary that has lost the majority rejects writes.
-pub fn minority_stops_after_ms(node_timeout_ms: u32) -> i64 {
-    i64::from(node_timeout_ms) + MINORITY_MARGIN_MS
 }
 
 /// Returns `cluster-node-timeout` from `spec.config`, or else a default of at least `min_ms` that grows with the

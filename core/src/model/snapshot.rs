@@ -254,6 +254,8 @@ pub struct RecordedState {
     pub copies: CopiesRecord,
     /// Where each node runs or ran (`status.nodes`).
     pub nodes: BTreeMap<NodeId, NodeLocation>,
+    /// `status.minorityTimeoutMs`, or 0. See [`super::minority`].
+    pub minority_timeout_ms: i64,
     /// The shards that are closed to clients until their data is restored (`status.restore`).
     pub restore: Option<RestoreRecord>,
     /// The last rewind (`status.rewind`). Read it through [`Snapshot::rewind`], because the status may have been copied

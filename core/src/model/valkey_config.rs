@@ -41,13 +41,9 @@ pub const NODE_TIMEOUT: &str = "cluster-node-timeout";
 /// only returns it when queried by its exact name.
 pub const PING_INTERVAL: &str = "cluster-ping-interval";
 
-/// The lower bound for the default [`PING_INTERVAL`], in milliseconds. At this rate, peers already have
-/// an unanswered ping to a lost primary by the time the operator notices the loss.
-const SHORTEST_PING_INTERVAL_MS: usize = 250;
-
-/// The default [`PING_INTERVAL`] grows by this many milliseconds per node, so that each node sends at
-/// most 40 pings per second.
-const PING_INTERVAL_MS_PER_NODE: usize = 25;
+/// Setting that makes a crashing node test all its memory before it exits. Its sockets stay open meanwhile, so it looks
+/// busy instead of dead: with 300 MB, writes stalled for up to 2.3 s (measured on Valkey 9.1.2).
+pub const CRASH_MEMORY_TEST: &str = "crash-memcheck-enabled";
 
 /// First version with atomic slot migration (`CLUSTER MIGRATESLOTS`).
 pub const SLOT_MIGRATION_SINCE: Version = Version::new(9, 0, 0);
@@ -234,6 +230,7 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
     let managed = [
         NODE_TIMEOUT,
         PING_INTERVAL,
+        CRASH_MEMORY_TEST,
         LOADING_INTERVAL,
         "cluster-replica-no-failover",
         "cluster-manual-failover-timeout",
@@ -281,22 +278,11 @@ pub fn settings_to_read<'a>(desired: &'a Desired, pods: impl IntoIterator<Item =
     keys
 }
 
-/// Returns the operator's default for [`PING_INTERVAL`] in milliseconds. It is capped at Valkey's own
-/// default of half the node timeout.
-pub fn ping_interval_ms(desired: &Desired, node_timeout_ms: u32) -> usize {
-    let scaled_ms = (desired.members() * PING_INTERVAL_MS_PER_NODE).max(SHORTEST_PING_INTERVAL_MS);
-    scaled_ms.min(node_timeout_ms as usize / 2)
-}
-
 /// Returns the operator's values for timeouts and failovers on a node of this version.
-pub fn managed_settings(
-    desired: &Desired,
-    version: Version,
-    node_timeout_ms: u32,
-) -> BTreeMap<String, String> {
+pub fn managed_settings(version: Version, node_timeout_ms: u32) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::from([
         (NODE_TIMEOUT.to_owned(), node_timeout_ms.to_string()),
-        (PING_INTERVAL.to_owned(), ping_interval_ms(desired, node_timeout_ms).to_string()),
+        (CRASH_MEMORY_TEST.to_owned(), "no".to_owned()),
         (LOADING_INTERVAL.to_owned(), LOADING_INTERVAL_BYTES.to_string()),
     ]);
     if version >= Version::new(8, 1, 0) {
@@ -374,20 +360,9 @@ mod tests {
 
     #[test]
     fn omits_settings_unsupported_by_version() {
-        let settings_for = |version| managed_settings(&Desired::default(), version, 2000);
+        let settings_for = |version| managed_settings(version, 2000);
         assert!(!settings_for(Version::new(8, 0, 1)).contains_key("cluster-manual-failover-timeout"));
         assert!(settings_for(Version::new(8, 1, 1)).contains_key("cluster-manual-failover-timeout"));
         assert_eq!(settings_for(Version::new(9, 1, 2))["shutdown-on-sigterm"], "failover");
-    }
-
-    #[test]
-    fn ping_interval_scales_with_cluster_size() {
-        let interval_ms = |shards, node_timeout_ms| {
-            ping_interval_ms(&Desired { shards, replicas: 1, ..Desired::default() }, node_timeout_ms)
-        };
-        assert_eq!(
-            [interval_ms(3, 6000), interval_ms(15, 6000), interval_ms(15, 500), interval_ms(500, 15_000)],
-            [250, 750, 250, 7500]
-        );
     }
 }

@@ -42,6 +42,7 @@ const ESSENTIALS: &[Rule] = &[
     ("hold writes during elections", failover::hold_writes::pause_writes_on_candidates),
     ("fences", failover::fences::plan_fences),
     ("serve without a majority", failover::minority::serve_without_majority),
+    ("ping interval", failover::ping_interval::set_ping_intervals),
     ("memory pressure", configuration::memory_pressure::relieve_memory_pressure),
 ];
 

@@ -7,13 +7,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::error::ValkeyError;
+use crate::model::ping_interval::PING_OVERDUE_MS;
 use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
 use crate::model::{NodeId, SLOTS, SlotRange, Slots};
-
-/// A cluster bus reply counts as late after this many milliseconds; it normally takes less than 1 ms.
-/// TCP retransmits with exponential backoff, so a message that has waited this long may wait as long
-/// again after the network recovers.
-const PING_OVERDUE_MS: i64 = 250;
 
 /// The offset from a member's client port to its cluster bus port.
 const BUS_PORT_OFFSET: u16 = 10_000;

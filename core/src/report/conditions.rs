@@ -16,7 +16,7 @@ use crate::api::transfer_status::BackupStatus;
 use crate::api::{Severity, State, StatusReason, ValkeyClusterStatus};
 use crate::model::quantity::format_count;
 use crate::model::transfer::{RestoreReason, RewindPhase};
-use crate::model::{BlockReason, Moment, SLOTS, Stage};
+use crate::model::{BlockReason, Moment, SLOTS, Stage, StepKind};
 use crate::plan::analysis::formation::was_formed;
 use crate::report::problems::is_healthy;
 
@@ -255,7 +255,8 @@ fn progressing_condition(health: &Health<'_, '_>) -> Condition {
 /// Describes the first thing that the plan is waiting for, or else its first step.
 fn current_activity(health: &Health<'_, '_>) -> Option<String> {
     let waiting = health.first_wait().map(|w| w.message.clone());
-    waiting.or_else(|| health.plan.steps.first().map(|p| capitalize_first(&p.note)))
+    let step = health.plan.steps.iter().find(|p| p.step.kind() != StepKind::SetPingInterval);
+    waiting.or_else(|| step.map(|p| capitalize_first(&p.note)))
 }
 
 fn capitalize_first(text: &str) -> String {

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::api::transfer_status::{BackupStatus, LastVerification};
 use crate::api::{Severity, StatusReason};
+use crate::model::step::Importance;
 use crate::model::{
     Advice, BlockReason, Blocked, FailureKind, Outcome, Proposal, Scheduling, Shard, Stage, StepFailure,
     StepKind, StepResult,
@@ -139,7 +140,10 @@ pub(super) fn is_healthy(health: &Health<'_, '_>) -> bool {
 /// Whether a step that controls when a node accepts writes, such as resetting a fence or changing the node
 /// timeout, failed or was skipped. Such steps are routine, and otherwise do not affect health.
 fn is_failed_write_control(result: &StepResult) -> bool {
-    result.proposal.step.only_keeps_serving() && result.outcome != Outcome::Done
+    let step = &result.proposal.step;
+    step.only_keeps_serving()
+        && step.policy().importance > Importance::Optional
+        && result.outcome != Outcome::Done
 }
 
 /// Whether all remaining work belongs to a rebalancing round. Nodes briefly disagree while slots change

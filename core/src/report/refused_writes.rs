@@ -4,7 +4,7 @@ use super::types::{Problem, short_list};
 use crate::api::StatusReason;
 use crate::model::advice::{Advice, Remedy};
 use crate::model::failover_settings::FailoverMode;
-use crate::model::fence::MAX_REPLICA_PAUSE_MS;
+use crate::model::minority::longest_pause_ms;
 use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::quantity::format_bytes;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
@@ -87,7 +87,7 @@ fn is_caused_by_operator(
     match refusal {
         WriteRefusal::Paused { .. } if is_marked_by_guard(&node.config) => true,
         WriteRefusal::Paused { ms }
-            if s.desired.failover.mode == FailoverMode::Safe && ms <= MAX_REPLICA_PAUSE_MS.unsigned_abs() =>
+            if s.desired.failover.mode == FailoverMode::Safe && ms <= longest_pause_ms(s).unsigned_abs() =>
         {
             true
         }

@@ -234,6 +234,7 @@ fn event_for_node_step(step: &NodeStep, proposal: &Proposal) -> Option<StepEvent
         | NodeStep::Library { .. }
         | NodeStep::SetEpoch { .. }
         | NodeStep::KeepServing { .. }
+        | NodeStep::SetPingInterval { .. }
         | NodeStep::HoldWrites { .. }
         | NodeStep::EnableDefrag { .. }
         | NodeStep::PurgeMemory { .. }

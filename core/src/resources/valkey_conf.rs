@@ -11,6 +11,7 @@ use super::tls::secret;
 use crate::model::certificates::AUTH_CLIENTS;
 use crate::model::memory_budget::{DEFAULT_BACKLOG, MemoryBudget};
 use crate::model::modules::Module;
+use crate::model::ping_interval::PingIntervals;
 use crate::model::valkey_config::{LOADING_INTERVAL_BYTES, REPLICATION_TIMEOUT_S};
 use crate::model::{Desired, EffectiveSpec, valkey_config};
 
@@ -44,7 +45,7 @@ pub fn valkey_conf(desired: &EffectiveSpec) -> String {
     let replica_buffer =
         budget.map_or("512mb 256mb 60".to_owned(), |budget| format!("{} 0 0", budget.replica_buffer));
     let timeout = desired.node_timeout_ms();
-    let ping_interval = valkey_config::ping_interval_ms(desired, timeout);
+    let ping_interval = PingIntervals::new(desired, timeout).short_ms;
     let mut text = format!(
         r#"# Written by {operator}. Changes made here are overwritten: set spec.config instead.
 {ports}
@@ -66,6 +67,9 @@ cluster-replica-validity-factor 10
 # A restarted container would come back empty under its old node ID. It fails here instead, because nodes.conf is no
 # valid configuration. The pattern matches nothing at the first start.
 include /dev/shm/nodes.con[f]
+
+# After a crash, the memory test would keep the sockets open and delay the failover.
+crash-memcheck-enabled no
 
 # No disk. The directory is read-only, because files would count as memory of the container.
 dir {CONFIG_DIR}

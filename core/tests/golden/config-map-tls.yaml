@@ -27,6 +27,9 @@ data:
     # valid configuration. The pattern matches nothing at the first start.
     include /dev/shm/nodes.con[f]
 
+    # After a crash, the memory test would keep the sockets open and delay the failover.
+    crash-memcheck-enabled no
+
     # No disk. The directory is read-only, because files would count as memory of the container.
     dir /etc/valkey
     save ""

@@ -7,7 +7,7 @@ metadata:
       registry.example/valkey@sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
     valkey.io/resources: "{\"limits\":{\"memory\":\"1Gi\"},\"requests\":{\"cpu\":\"250m\",\"memory\":\"1Gi\"}}"
     valkey.io/revision: cb7c98d27ec2
-    valkey.io/template: 645c59d77c97
+    valkey.io/template: ec5f4f885134
   labels:
     app.kubernetes.io/component: server
     app.kubernetes.io/instance: c
@@ -52,6 +52,7 @@ spec:
     - sh
     - -c
     - |
+      echo 0 2> /dev/null > /proc/self/coredump_filter
       if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
       echo "not started, since a deleted pod could lose its keys: its preStop hook needs sh and sleep in the image, and /proc/uptime" >&2
       exit 1

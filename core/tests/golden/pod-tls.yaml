@@ -6,7 +6,7 @@ metadata:
     valkey.io/image: docker.io/valkey/valkey:9.1.2
     valkey.io/resources: "{}"
     valkey.io/revision: fd2019d20751
-    valkey.io/template: 93ffc499cbd8
+    valkey.io/template: 97fe17b2477e
     valkey.io/worker: node-3
   labels:
     app.kubernetes.io/component: server
@@ -61,6 +61,7 @@ spec:
     - sh
     - -c
     - |
+      echo 0 2> /dev/null > /proc/self/coredump_filter
       if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
       echo "not started, since a deleted pod could lose its keys: its preStop hook needs sh and sleep in the image, and /proc/uptime" >&2
       exit 1

@@ -134,6 +134,7 @@ pub(crate) fn node(replicas: u16, shard: u16, index: u16) -> NodeReport {
         config: [
             ("cluster-node-timeout", "6000"),
             ("cluster-ping-interval", "250"),
+            ("crash-memcheck-enabled", "no"),
             ("cluster-manual-failover-timeout", "2000"),
             ("cluster-replica-no-failover", "no"),
             ("loading-process-events-interval-bytes", "32768"),

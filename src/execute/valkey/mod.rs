@@ -162,6 +162,7 @@ impl ValkeyExecutor {
             NodeStep::AssignSlots { on, slots } => self.assign_slots(on, slots).await,
             NodeStep::SetEpoch { on, epoch } => self.set_epoch(on, *epoch).await,
             NodeStep::KeepServing { on, settings } => self.configure(on, settings, false).await,
+            NodeStep::SetPingInterval { on, ms } => self.set_ping_interval(on, *ms).await,
             NodeStep::HoldWrites { on, ms } => self.hold_writes(on, *ms).await,
             NodeStep::EnableDefrag { on } => self.enable_defrag(on).await,
             NodeStep::PurgeMemory { on } => self.purge_memory(on).await,

@@ -42,6 +42,12 @@ impl ValkeyExecutor {
         Ok(())
     }
 
+    /// Sets `cluster-ping-interval`, in milliseconds.
+    pub(super) async fn set_ping_interval(&self, target: &Target, ms: u32) -> NodeResult {
+        let node = self.connect_verified(target).await?;
+        commands::set_ping_interval(node.as_ref(), ms).await.map_err(|error| refusal_error(target, &error))
+    }
+
     /// Records each requested value together with the value that the node reported for it.
     pub(super) fn record_applied(
         &self,

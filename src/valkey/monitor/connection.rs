@@ -1,22 +1,26 @@
 //! Monitors one node by sending `PING` and a short `INFO` over a persistent connection. It detects a
 //! process exit within milliseconds, because the socket closes, and the loss of a primary's worker
 //! within a second, because packets go unacknowledged. It also notices within a second when a node
-//! forks, has a pending sync or a lagging replica, rejects writes, nears its memory limit or is reconfigured manually.
+//! forks, has a pending sync or a lagging replica, rejects writes or nears its memory limit, and within five when it
+//! rejects connections or is reconfigured manually.
 //!
 //! Monitor events only trigger a pass, which then makes its own observation.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::contact::ContactLog;
-use super::health_info::{self, HealthInfo};
+use super::health_info::HealthInfo;
+use super::late_replies::LateReplies;
 use super::memory_watch::MemoryWatch;
 use super::offsets::RecentOffsets;
+use super::sections::SectionSchedule;
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::util::ticks;
@@ -28,9 +32,6 @@ use crate::valkey::protocol::resp::encode;
 use crate::valkey::session::{Session, SharedConnection};
 
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
-static INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([health_info::COMMAND]));
-static INFO_WITH_MEMORY: LazyLock<Vec<u8>> =
-    LazyLock::new(|| encode([[&health_info::COMMAND[..], &["memory"]].concat()]));
 static MEMORY_INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["INFO", "memory"]]));
 
 /// A monitor's intervals and timeouts.
@@ -45,6 +46,9 @@ pub struct MonitorSettings {
     /// sends within 0.42 s (measured). A busy node does not trigger it, because its kernel still
     /// acknowledges packets.
     pub ack_timeout: Duration,
+    /// A reply that takes this long is [late](super::late_replies). That leaves 0.35 s until `ack_timeout` can close the
+    /// connection, which is how long a ping takes to be sent and become overdue.
+    pub late: Duration,
     /// Timeout for connecting, and for each reply.
     pub timeout: Duration,
     /// Replies that take at least this long count as slow. For comparison, an `INFO` that arrives while the node
@@ -68,6 +72,7 @@ impl Default for MonitorSettings {
             interval: Duration::from_secs(1),
             heartbeat: Duration::from_millis(250),
             ack_timeout: Duration::from_millis(250),
+            late: Duration::from_millis(100),
             timeout: Duration::from_secs(2),
             slow: Duration::from_millis(250),
             initial_retry_delay: Duration::from_millis(20),
@@ -170,6 +175,8 @@ pub(crate) struct HealthMonitor {
     /// The start of the polling schedule. Monitors with the same start form a batch and poll at the same
     /// moments.
     pub(crate) first_tick: Instant,
+    /// Shared with the other monitors of the cluster.
+    pub(super) late_replies: Arc<Mutex<LateReplies>>,
 }
 
 impl HealthMonitor {
@@ -229,12 +236,12 @@ impl HealthMonitor {
             }
             node.idle_until(next).await?;
             if lock(&self.link).memory.is_near_limit() {
-                let info = read_info(node, &MEMORY_INFO).await?;
+                let info = self.read_info(node, &MEMORY_INFO).await?;
                 if lock(&self.link).memory.record(&info) {
                     report(Change::Unsettled);
                 }
             } else {
-                health_check(node, &PING).await?;
+                self.health_check(node, &PING).await?;
             }
         }
     }
@@ -247,6 +254,7 @@ impl HealthMonitor {
     ) -> Result<Infallible, ValkeyError> {
         let mut latency = LatencyWindow::default();
         let mut previous = None;
+        let mut sections = SectionSchedule::default();
         let mut poll_due_at = Instant::now();
         let mut is_evictable = true;
         loop {
@@ -255,8 +263,10 @@ impl HealthMonitor {
             if is_evictable && lock(&self.link).access.no_evict {
                 is_evictable = node.call(&encode([NO_EVICT])).await?.is_err();
             }
-            let has_limit = lock(&self.link).memory.levels.is_some();
-            let info = read_info(node, if has_limit { &INFO_WITH_MEMORY } else { &INFO }).await?;
+            let command = sections.next_command(&lock(&self.link).memory);
+            let mut info = self.read_info(node, &encode([command])).await?;
+            info.keep_unread_sections(previous.as_ref());
+            sections.record(&info);
             lock(&self.contact).record_reply(&info, Instant::now());
             let has_memory_changed = lock(&self.link).memory.record(&info);
             let has_replica_behind = lock(&self.link).offsets.record(&info, Instant::now());
@@ -274,19 +284,26 @@ impl HealthMonitor {
             node.idle_until(poll_due_at).await?;
         }
     }
-}
 
-async fn read_info(node: &mut Session, command: &[u8]) -> Result<HealthInfo, ValkeyError> {
-    let reply = health_check(node, command).await?;
-    Ok(HealthInfo::parse(&reply.lossy_text().unwrap_or_default()))
-}
+    async fn read_info(&self, node: &mut Session, command: &[u8]) -> Result<HealthInfo, ValkeyError> {
+        let reply = self.health_check(node, command).await?;
+        Ok(HealthInfo::parse(&reply.lossy_text().unwrap_or_default()))
+    }
 
-/// Returns the reply to a health check, or `Nil` for an error reply such as `LOADING` or `BUSY`, which still shows
-/// that the node is alive.
-async fn health_check(node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
-    match node.call(command).await? {
-        Err(why) if !why.is_connection_error() => Ok(Reply::Nil),
-        response => response,
+    /// Returns the reply to a health check, or `Nil` for an error reply such as `LOADING` or `BUSY`, which still shows
+    /// that the node is alive.
+    async fn health_check(&self, node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
+        let mut call = pin!(node.call(command));
+        let response = if let Ok(response) = timeout(self.settings.late, &mut call).await {
+            response
+        } else {
+            lock(&self.late_replies).record();
+            call.await
+        };
+        match response? {
+            Err(why) if !why.is_connection_error() => Ok(Reply::Nil),
+            response => response,
+        }
     }
 }
 

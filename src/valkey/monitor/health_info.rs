@@ -5,12 +5,11 @@ use memchr::{memchr, memchr_iter};
 
 use crate::valkey::protocol::parse_replica_line;
 
-/// The command whose reply [`HealthInfo`] describes.
-pub(super) const COMMAND: [&str; 6] =
-    ["INFO", "clients", "persistence", "stats", "replication", "commandstats"];
-
 /// A replica acknowledges once a second. After more than this many seconds, it also reports its own link as stalled.
 const MAX_ACK_DELAY_S: i64 = 4;
+
+/// An idle client's buffers take about 20 kB.
+const LARGE_BUFFER_BYTES: u64 = 64 << 10;
 
 /// A node state that triggers a pass when it begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,18 +22,22 @@ enum Alarm {
     AofEnabled,
 }
 
-/// One reply to [`COMMAND`].
+/// One reply to `INFO`.
 #[derive(Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent fields of INFO")]
 pub(super) struct HealthInfo {
     alarms: Vec<Alarm>,
-    /// The concatenated `INFO` fields that trigger a pass whenever they change: whether the node accepts writes and
-    /// connections, and the administrative command counters.
+    /// The concatenated `INFO` fields that trigger a pass whenever they change: whether the node accepts writes.
     trigger_fields: String,
+    /// The same for the administrative command counters, if the reply has `commandstats`.
+    administrative_commands: Option<String>,
+    rejected_connections: Option<u64>,
     /// Whether the node reports that no RDB save is in progress.
     has_no_fork: bool,
     pub(super) has_replica: bool,
     pub(super) has_blocked_clients: bool,
+    /// Whether some client's buffer has reached `LARGE_BUFFER_BYTES` in the last few seconds.
+    pub(super) has_large_buffer: bool,
     /// `rdb_changes_since_last_save`, which counts writes.
     pub(super) changes: Option<u64>,
     pub(super) is_primary: bool,
@@ -66,6 +69,9 @@ impl HealthInfo {
     }
 
     fn add_field(&mut self, name: &str, value: &str) {
+        if name.starts_with("cmdstat_") {
+            return self.add_command_statistics(name, value);
+        }
         match name {
             "master_link_status" if value == "down" => self.alarms.push(Alarm::PrimaryLinkDown),
             "rdb_bgsave_in_progress" if value == "1" => self.alarms.push(Alarm::Saving),
@@ -75,24 +81,16 @@ impl HealthInfo {
             "role" => self.is_primary = value == "master",
             "master_repl_offset" => self.offset = value.parse().ok(),
             "blocked_clients" => self.has_blocked_clients = value != "0",
+            "client_recent_max_input_buffer" | "client_recent_max_output_buffer" => {
+                self.has_large_buffer |= value.parse().is_ok_and(|bytes: u64| bytes >= LARGE_BUFFER_BYTES);
+            }
             "rdb_changes_since_last_save" => self.changes = value.parse().ok(),
             "used_memory_rss" => self.rss = value.parse().ok(),
             "evicted_clients" => self.evicted_clients = value.parse().ok(),
-            "cmdstat_client|kill" => value.clone_into(&mut self.client_kill_stats),
-            "paused_actions"
-            | "min_slaves_good_slaves"
-            | "aof_last_write_status"
-            | "rejected_connections"
-            | "cmdstat_config|set"
-            | "cmdstat_acl|setuser"
-            | "cmdstat_acl|deluser"
-            | "cmdstat_cluster|delslots"
-            | "cmdstat_cluster|delslotsrange"
-            | "cmdstat_cluster|flushslots"
-            | "cmdstat_cluster|reset"
-            | "cmdstat_cluster|forget"
-            | "cmdstat_cluster|setslot"
-            | "cmdstat_cluster|replicate" => self.trigger_fields.extend([name, value]),
+            "rejected_connections" => self.rejected_connections = value.parse().ok(),
+            "paused_actions" | "min_slaves_good_slaves" | "aof_last_write_status" => {
+                self.trigger_fields.extend([name, value]);
+            }
             _ if name.starts_with("slave") => {
                 self.has_replica |= name == "slave0";
                 if value.contains("state=wait_bgsave") {
@@ -111,15 +109,51 @@ impl HealthInfo {
         }
     }
 
+    fn add_command_statistics(&mut self, name: &str, value: &str) {
+        let administrative = self.administrative_commands.get_or_insert_default();
+        match name {
+            "cmdstat_client|kill" => value.clone_into(&mut self.client_kill_stats),
+            "cmdstat_config|set"
+            | "cmdstat_acl|setuser"
+            | "cmdstat_acl|deluser"
+            | "cmdstat_cluster|delslots"
+            | "cmdstat_cluster|delslotsrange"
+            | "cmdstat_cluster|flushslots"
+            | "cmdstat_cluster|reset"
+            | "cmdstat_cluster|forget"
+            | "cmdstat_cluster|setslot"
+            | "cmdstat_cluster|replicate" => administrative.extend([name, value]),
+            _ => {}
+        }
+    }
+
+    /// Takes the counters of the sections that this reply lacks from the previous one, so that they do not look changed.
+    pub(super) fn keep_unread_sections(&mut self, previous: Option<&Self>) {
+        let Some(previous) = previous else { return };
+        self.rejected_connections = self.rejected_connections.or(previous.rejected_connections);
+        if self.administrative_commands.is_none() {
+            self.administrative_commands.clone_from(&previous.administrative_commands);
+            self.client_kill_stats.clone_from(&previous.client_kill_stats);
+        }
+    }
+
+    pub(super) fn has_alarm(&self) -> bool {
+        !self.alarms.is_empty()
+    }
+
     /// Whether the node needs a pass, given its previous reply on this connection.
     pub(super) fn needs_pass(&self, previous: Option<&Self>) -> bool {
-        let Some(previous) = previous else { return !self.alarms.is_empty() };
+        let Some(previous) = previous else { return self.has_alarm() };
         // Trigger a pass on every poll while a full sync is waiting for a fork, not just on the first. An earlier
         // pass may have been unable to allow the sync, because another sync was running or a backoff had not
         // expired.
         let awaits_fork = self.has_no_fork && self.alarms.contains(&Alarm::SyncWaiting);
         let has_new_alarm = self.alarms.iter().any(|alarm| !previous.alarms.contains(alarm));
-        awaits_fork || has_new_alarm || self.trigger_fields != previous.trigger_fields
+        awaits_fork || has_new_alarm || self.triggers() != previous.triggers()
+    }
+
+    fn triggers(&self) -> impl PartialEq {
+        (&self.trigger_fields, &self.administrative_commands, self.rejected_connections)
     }
 }
 
@@ -128,7 +162,9 @@ mod tests {
     use super::*;
 
     fn needs_pass(previous: &str, current: &str) -> bool {
-        let [previous, current] = [previous, current].map(|lines| HealthInfo::parse(&format!("{lines}\r\n")));
+        let [previous, mut current] =
+            [previous, current].map(|lines| HealthInfo::parse(&format!("{lines}\r\n")));
+        current.keep_unread_sections(Some(&previous));
         current.needs_pass(Some(&previous))
     }
 
@@ -156,5 +192,11 @@ mod tests {
     fn only_administrative_commands_trigger() {
         assert!(needs_pass("", "cmdstat_cluster|delslotsrange:calls=1"));
         assert!(!needs_pass("cmdstat_set:calls=1", "cmdstat_set:calls=2"));
+    }
+
+    #[test]
+    fn unread_sections_do_not_trigger() {
+        assert!(!needs_pass("cmdstat_config|set:calls=1\r\nrejected_connections:3", "role:master"));
+        assert!(needs_pass("rejected_connections:3", "rejected_connections:4"));
     }
 }

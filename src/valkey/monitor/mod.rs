@@ -3,8 +3,10 @@
 pub mod connection;
 mod contact;
 mod health_info;
+mod late_replies;
 mod memory_watch;
 mod offsets;
+mod sections;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -26,6 +28,7 @@ use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, MonitorSettings};
 use contact::ContactLog;
+use late_replies::LateReplies;
 use memory_watch::MemoryWatch;
 use offsets::RecentOffsets;
 
@@ -55,12 +58,20 @@ pub struct HealthMonitors<C, M> {
 
 /// A running monitor and the state that it shares. Dropping this stops the monitor.
 struct MonitorHandle {
-    first_tick: Instant,
+    batch: Batch,
     addr: SocketAddr,
     link: Arc<Mutex<Link>>,
     task: AbortHandle,
     state: Arc<Mutex<State>>,
     contact: Arc<Mutex<ContactLog>>,
+}
+
+/// What a cluster's monitors share.
+#[derive(Clone)]
+struct Batch {
+    /// The start of their polling schedule, so that they notice a lost worker at the same time.
+    first_tick: Instant,
+    late_replies: Arc<Mutex<LateReplies>>,
 }
 
 /// The current state of a monitored connection.
@@ -127,17 +138,15 @@ where
         let mut clusters = lock(&self.handles);
         let links = clusters.entry(cluster.clone()).or_default();
         links.retain(|member, handle| members.iter().any(|(m, addr)| m == member && *addr == handle.addr));
-        // A cluster's monitors stay in one batch, so that they notice a lost worker at the same time.
-        let first_tick = links
-            .values()
-            .next()
-            .map_or_else(|| last_tick(self.started, BATCH_WINDOW), |handle| handle.first_tick);
+        let new_batch =
+            || Batch { first_tick: last_tick(self.started, BATCH_WINDOW), late_replies: Arc::default() };
+        let batch = links.values().next().map_or_else(new_batch, |handle| handle.batch.clone());
         for (member, addr) in members {
             let access = options_for_member(access, *addr);
             if let Some(handle) = links.get(member) {
                 lock(&handle.link).access = access;
             } else {
-                links.insert(member.clone(), self.start(cluster, member, *addr, access, first_tick));
+                links.insert(member.clone(), self.start(cluster, member, *addr, access, batch.clone()));
             }
         }
         if links.is_empty() {
@@ -150,6 +159,24 @@ where
         for (member, handle) in lock(&self.handles).get(cluster).into_iter().flatten() {
             lock(&handle.link).memory.levels = levels.get(member).copied();
         }
+    }
+
+    /// Tells the monitors which ping interval to set on all connected members when one replies late, in milliseconds.
+    pub fn set_short_ping_interval(&self, cluster: &C, ms: Option<u32>) {
+        let order = ms.map(|ms| (ms, self.shared_connections(cluster).into_values().collect()));
+        if let Some(late_replies) = self.late_replies(cluster) {
+            lock(&late_replies).order = order;
+        }
+    }
+
+    /// Returns when a member of this cluster last replied late, on a clock that now shows `now`.
+    pub fn late_reply_at(&self, cluster: &C, now: Moment) -> Option<Moment> {
+        let late_at = lock(&*self.late_replies(cluster)?).late_at?;
+        Some(now - late_at.elapsed())
+    }
+
+    fn late_replies(&self, cluster: &C) -> Option<Arc<Mutex<LateReplies>>> {
+        Some(Arc::clone(&lock(&self.handles).get(cluster)?.values().next()?.batch.late_replies))
     }
 
     /// Returns the members whose memory has needed a pass since the last call.
@@ -261,7 +288,7 @@ where
         member: &M,
         addr: SocketAddr,
         access: ConnectOptions,
-        first_tick: Instant,
+        batch: Batch,
     ) -> MonitorHandle {
         let contact = Arc::<Mutex<ContactLog>>::default();
         let link = Arc::new(Mutex::new(Link {
@@ -276,7 +303,8 @@ where
             link: Arc::clone(&link),
             settings: self.settings,
             connect_permits: Arc::clone(&self.connect_permits),
-            first_tick,
+            first_tick: batch.first_tick,
+            late_replies: Arc::clone(&batch.late_replies),
         };
         let state = Arc::new(Mutex::new(State::default()));
         let (cluster, member, events) = (cluster.clone(), member.clone(), self.events.clone());
@@ -296,7 +324,7 @@ where
             let _ = events.send(event);
         };
         let task = tokio::spawn(monitor.run(report)).abort_handle();
-        MonitorHandle { first_tick, addr, link, task, state, contact }
+        MonitorHandle { batch, addr, link, task, state, contact }
     }
 }
 

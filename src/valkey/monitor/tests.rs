@@ -103,6 +103,34 @@ async fn primary_with_replica_gets_heartbeats() {
     tokio::time::timeout(Duration::from_secs(30), three_pings_in_a_row).await.unwrap();
 }
 
+#[tokio::test]
+async fn late_reply_shortens_the_ping_interval_of_other_nodes() {
+    let (monitors, mut events) = monitors();
+    let (commands, mut received) = mpsc::unbounded_channel();
+    let other = MockServer::start(move |argv: &[String]| {
+        (argv[0] == "CONFIG").then(|| commands.send(argv.join(" ")).map(|()| "+OK\r\n".to_owned()).ok())?
+    })
+    .await;
+    let is_hung = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let script = {
+        let is_hung = Arc::clone(&is_hung);
+        move |_: &[String]| is_hung.load(std::sync::atomic::Ordering::SeqCst).then(|| SILENCE.to_owned())
+    };
+    let late = MockServer::start(script).await;
+    monitors.set_members(&"a", &[(1, late.addr), (2, other.addr)], &access());
+    for _ in 0..2 {
+        assert_eq!(next_event(&mut events).await.change, Change::Up);
+    }
+    monitors.set_short_ping_interval(&"a", Some(250));
+    is_hung.store(true, std::sync::atomic::Ordering::SeqCst);
+    let command = tokio::time::timeout(Duration::from_secs(30), received.recv()).await.unwrap();
+    assert_eq!(command.unwrap(), "CONFIG SET cluster-ping-interval 250");
+    assert_eq!(
+        ["a", "b"].map(|cluster| monitors.late_reply_at(&cluster, Moment(0)).is_some()),
+        [true, false]
+    );
+}
+
 #[test]
 fn host_stays_lost_until_reconnected() {
     let lost = State::Up.after(&Change::Lost(ValkeyError::Unreachable));

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use valkey_cluster_core::model::acl::SystemUserHashes;
+use valkey_cluster_core::model::ping_interval::PingIntervals;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     EffectiveSpec, KubernetesState, Moment, NodeId, NodeReport, Observed, Peer, Peers, Phase, Pod, PodName,
@@ -221,7 +222,9 @@ fn add_member(s: &mut Snapshot, shard: Shard, index: u16, revision: &str) {
 /// Returns an in-sync member's report, with an empty peer list.
 fn report(s: &Snapshot, shard: Shard, index: u16) -> NodeReport {
     let version = Version::new(9, 1, 2);
-    let mut config = valkey_config::managed_settings(&s.desired, version, s.desired.node_timeout_ms());
+    let mut config = valkey_config::managed_settings(version, s.desired.node_timeout_ms());
+    let ping_interval_ms = PingIntervals::new(&s.desired, s.desired.node_timeout_ms()).short_ms;
+    config.insert(valkey_config::PING_INTERVAL.into(), ping_interval_ms.to_string());
     config.insert("cluster-replica-no-failover".into(), "no".into());
     NodeReport {
         uptime_ms: 500_000,

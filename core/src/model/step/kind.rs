@@ -88,6 +88,7 @@ step_kinds! {
         AssignSlots = "AssignSlots", "Assigns slots to a new primary";
         SetEpoch = "SetEpoch", "Sets a node's initial config epoch";
         KeepServing = "KeepServing", "Resets a node's fence, or lets it serve without a quorum";
+        SetPingInterval = "SetPingInterval", "Shortens or lengthens the interval between a node's pings";
         HoldWrites = "HoldWrites", "Pauses writes until an isolated primary has stopped, or a successor has caught up";
         EnableDefrag = "EnableDefrag", "Enables active defragmentation, if the node supports it";
         PurgeMemory = "PurgeMemory", "Returns a node's free pages to the kernel";

@@ -150,6 +150,13 @@ pub enum NodeStep {
         /// The settings to apply.
         settings: BTreeMap<String, String>,
     },
+    /// Sets `cluster-ping-interval`.
+    SetPingInterval {
+        /// The node.
+        on: Target,
+        /// The interval, in milliseconds.
+        ms: u32,
+    },
     /// Pauses writes on a replica, in case Valkey elects it before its primary has stopped accepting them, or on a
     /// stopping primary, so that its successor catches up.
     HoldWrites {
@@ -365,6 +372,7 @@ impl NodeStep {
             | Self::RestoreSlots { on, .. }
             | Self::SetEpoch { on, .. }
             | Self::KeepServing { on, .. }
+            | Self::SetPingInterval { on, .. }
             | Self::HoldWrites { on, .. }
             | Self::EnableDefrag { on }
             | Self::PurgeMemory { on }
@@ -403,6 +411,7 @@ impl NodeStep {
             Self::SwitchTlsMode { .. } => "Switching between plain text and TLS",
             Self::Configure { .. }
             | Self::KeepServing { .. }
+            | Self::SetPingInterval { .. }
             | Self::EnableDefrag { .. }
             | Self::AdjustMaxmemory { .. } => "Changing settings on",
             Self::PurgeMemory { .. } => "Freeing memory on",
@@ -464,6 +473,7 @@ impl NodeStep {
             | Self::EnableReplication { .. }
             | Self::AssignSlots { .. }
             | Self::SetEpoch { .. }
+            | Self::SetPingInterval { .. }
             | Self::HoldWrites { .. }
             | Self::EnableDefrag { .. }
             | Self::PurgeMemory { .. }

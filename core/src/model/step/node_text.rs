@@ -47,6 +47,7 @@ impl fmt::Display for NodeStep {
                 write!(f, "compare {} with {}", pod_names(replicas), on.pod)
             }
             Self::Shutdown { id, .. } => write!(f, "shut down {id}"),
+            Self::SetPingInterval { on, ms } => write!(f, "ping every {ms} ms on {}", on.pod),
             Self::HoldWrites { on, .. } => write!(f, "hold writes on {}", on.pod),
             Self::EnableDefrag { on } => write!(f, "enable defragmentation on {}", on.pod),
             Self::PurgeMemory { on } => write!(f, "purge memory of {}", on.pod),

@@ -60,8 +60,8 @@ pub enum Purpose {
     Termination,
     /// It records an in-sync set, which writes may be waiting for.
     InSyncRecord,
-    /// It controls when a node accepts writes, or keeps the node within its memory limit. It changes no members,
-    /// roles or slots, and its rule takes into account whether this process is the leader.
+    /// It controls when a node accepts writes or notices a fault, or keeps it within its memory limit. It changes no
+    /// members, roles or slots, and its rule takes into account whether this process is the leader.
     KeepServing,
 }
 
@@ -196,6 +196,7 @@ fn node_row(step: &NodeStep, own_lane: ExecutionLane) -> Row {
         | NodeStep::HoldWrites { .. }
         | NodeStep::PurgeMemory { .. }
         | NodeStep::AdjustMaxmemory { .. } => (own_lane, Continue, KeepServing, Background),
+        NodeStep::SetPingInterval { .. } => (own_lane, Continue, KeepServing, Optional),
         NodeStep::EnableDefrag { .. } | NodeStep::CompareCopies { .. } => {
             (own_lane, Continue, Change, Optional)
         }

@@ -9,7 +9,7 @@
 
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::{Fence, FenceOrder, WriteCondition};
-use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason};
+use crate::model::{LeadershipState, NodeReport, NodeStep, Plan, Proposal, Reason, minority};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::fences::fast::{
     OtherCopies, is_reached_by_all_replicas, is_tripped, may_renew_fences,
@@ -149,9 +149,9 @@ fn decide<'a>(
     }
     let baseline = WriteCondition::from_spec(&s.desired);
     // With a wide spread, no failure domain hosts half of the primaries. A partitioned primary is then in the
-    // minority and stops after the node timeout, so its fence may expire.
+    // minority and stops by itself, so its fence may expire.
     let expires_after_ms = match spread {
-        Spread::Wide => Some(u64::from(s.desired.node_timeout_ms())),
+        Spread::Wide => Some(minority::stops_after_ms(s).unsigned_abs()),
         Spread::Halved | Spread::Concentrated => None,
     };
     FenceDecision::Hold(Fence {

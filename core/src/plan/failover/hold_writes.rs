@@ -1,10 +1,10 @@
 //! In `Safe` failover mode, keeps a replica that Valkey elects from accepting writes too early.
 //!
 //! An isolated primary and the majority each wait for the node timeout, counted from their own last
-//! ping. The election can therefore end a fraction of a second before the primary stops. To cover that
+//! ping. The election can therefore end up to one ping interval before the primary stops. To cover that
 //! window, its replicas get a write pause that expires automatically.
 
-use crate::model::fence::MAX_REPLICA_PAUSE_MS;
+use crate::model::minority::{longest_pause_ms, pause_after_ms};
 use crate::model::{Moment, NodeId, NodeStep, Plan, Proposal, Reason};
 use crate::plan::analysis::fences::safe::{is_fence_unsatisfiable, minority_write_window_ms};
 use crate::plan::analysis::liveness::UnresponsiveNode;
@@ -36,7 +36,7 @@ fn required_pause_ms<'a>(
     maybe_outnumbered_since: Moment,
 ) -> Option<u64> {
     let s = v.snapshot;
-    if s.now.since(maybe_outnumbered_since) < s.desired.minority_stops_after_ms() - MAX_REPLICA_PAUSE_MS {
+    if s.now.since(maybe_outnumbered_since) < pause_after_ms(s) {
         return None;
     }
     let missing = v.by_id(primary).is_none().then(|| UnresponsiveNode::of(v, primary));
@@ -47,7 +47,7 @@ fn required_pause_ms<'a>(
     }
     match minority_write_window_ms(s, primary) {
         Some(..=0) => None,
-        Some(ms) => Some(ms.min(MAX_REPLICA_PAUSE_MS).unsigned_abs()),
-        None => Some(MAX_REPLICA_PAUSE_MS.unsigned_abs()),
+        Some(ms) => Some(ms.min(longest_pause_ms(s)).unsigned_abs()),
+        None => Some(longest_pause_ms(s).unsigned_abs()),
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod in_sync;
 pub(crate) mod lost_shard;
 pub(crate) mod minority;
 pub(crate) mod outnumbered_primary;
+pub(crate) mod ping_interval;
 pub(crate) mod podless_primary;
 pub mod requested_hand_over;
 pub(crate) mod spread_primaries;

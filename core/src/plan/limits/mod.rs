@@ -22,9 +22,11 @@ mod memory_loans;
 mod migrations;
 mod ownership;
 mod pause;
+mod ping_interval;
 mod prerequisites;
 mod prestarts;
 mod repairs_first;
+mod replaced_primaries;
 mod review;
 mod spread_primaries;
 mod tls_mode;
@@ -45,6 +47,7 @@ const LIMITS: &[Limit] = &[
     copy_comparison::keep_differing_copies,
     spread_primaries::wait_until_idle,
     migrations::avoid_interrupted_migrations,
+    replaced_primaries::keep_slots_until_stopped,
     tls_mode::wait_for_cluster_bus,
     repairs_first::leave_quota_to_repairs,
     // Blocked steps, starting with the broadest cause.
@@ -64,6 +67,7 @@ const LIMITS: &[Limit] = &[
     disruption_budget::limit_disrupted_shards,
     balance::postpone_round,
     hand_overs::allow_one_at_a_time,
+    ping_interval::wait_for_current_pings,
     prestarts::leave_capacity_for_needed_pods,
     memory_loans::coordinate_forks_and_loans,
     duplicates::remove_duplicates,

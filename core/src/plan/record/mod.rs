@@ -11,6 +11,7 @@ mod import;
 mod in_sync;
 mod journal;
 pub(crate) mod losses;
+mod minority_timeout;
 mod nodes;
 mod origin;
 mod pass;
@@ -82,6 +83,7 @@ pub fn next_record(
         image: stable_image(s).map(str::to_owned),
         topology: topology::cluster_topology(pass),
         nodes: nodes::node_records(v),
+        minority_timeout_ms: Some(minority_timeout::minority_timeout_ms(v)),
         // Only the `RecordInSync` step changes this field.
         in_sync: last.in_sync.clone(),
         copies: copies::copies_status(pass, newest_backup),

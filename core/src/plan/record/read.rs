@@ -41,6 +41,7 @@ pub fn recorded_state(status: &ValkeyClusterStatus) -> RecordedState {
         in_sync: recorded_in_sync(&status.in_sync),
         copies: recorded_copies(status),
         nodes: recorded_nodes(&status.nodes),
+        minority_timeout_ms: status.minority_timeout_ms.unwrap_or_default(),
         journal: recorded_journal(status),
         restore: status.restore.as_ref().map(recorded_restore),
         rewind: status.rewind.as_ref().and_then(recorded_rewind),

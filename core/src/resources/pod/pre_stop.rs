@@ -24,7 +24,11 @@ const MIN_GRACE_SECONDS: i64 = 30;
 
 /// A script that execs the binary `$0` with the remaining arguments, provided the hook can run in this
 /// container. The container runtime reports a missing shell, and the shell reports a missing binary.
-const START_SCRIPT: &str = r#"if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
+///
+/// It first excludes the node's memory from core dumps. The kernel closes a crashed process's sockets only after the
+/// dump, and ignores `ulimit -c` if the worker pipes dumps to a program (`man 5 core`).
+const START_SCRIPT: &str = r#"echo 0 2> /dev/null > /proc/self/coredump_filter
+if read -r _ < /proc/uptime && sleep 0; then exec "$0" "$@"; fi
 echo "not started, since a deleted pod could lose its keys: its preStop hook needs sh and sleep in the image, and /proc/uptime" >&2
 exit 1
 "#;

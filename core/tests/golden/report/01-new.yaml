@@ -25,6 +25,7 @@ conditions:
   type: SlotsAssigned
 formed: false
 message: 0 of 6 nodes are responding
+minorityTimeoutMs: 9750
 observedGeneration: 1
 operation:
   done: 0

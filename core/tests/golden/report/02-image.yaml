@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: false
 message: "Pod valkey-c-0-0 cannot start: docker.io/valkey/valkey:nope: not found (and 5 more pods)"
+minorityTimeoutMs: 9750
 observedGeneration: 1
 operation:
   done: 0

@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: false
 message: "Pod valkey-c-2-1 is unschedulable: 0/3 nodes are available: 3 Insufficient memory. (see spec.resources)"
+minorityTimeoutMs: 9750
 observedGeneration: 1
 operation:
   done: 0

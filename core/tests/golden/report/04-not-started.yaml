@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: false
 message: "Pod valkey-c-0-0 did not start within 300 s; to see why, run: kubectl describe pod valkey-c-0-0 -n ns (and 2 more pods)"
+minorityTimeoutMs: 9750
 observedGeneration: 1
 operation:
   done: 0

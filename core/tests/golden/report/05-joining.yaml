@@ -25,6 +25,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "Introducing nodes to each other: 12 pairs left"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "No primary available for shard 1: reads and writes fail there"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -25,6 +25,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "Missing Pods: 1"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -25,6 +25,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: Shard 0 has 1 surplus member
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -31,6 +31,7 @@ conditions:
   type: Paused
 formed: true
 message: Reconciliation is paused (spec.paused is true)
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "spec.config: Valkey 9.1.5 has no setting \"maxmemry\"; correct or remove it"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

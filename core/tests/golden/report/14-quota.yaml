@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: false
 message: "Creating Pod valkey-c-0-0 failed: pods \"valkey-c-0-0\" is forbidden: exceeded quota: pods, requested: pods=1"
+minorityTimeoutMs: 9750
 observedGeneration: 1
 operation:
   done: 0

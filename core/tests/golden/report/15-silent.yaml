@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "No primary available for shards 0, 1, 2: reads and writes fail there"
+minorityTimeoutMs: 9750
 observedGeneration: 1
 operation:
   done: 0

@@ -31,6 +31,7 @@ conditions:
   type: Stalled
 formed: true
 message: "spec.shards is 0: set it to a number from 1 to 1000"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

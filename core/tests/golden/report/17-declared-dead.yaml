@@ -40,6 +40,7 @@ gone:
   node: "9999999999999999999999999999999999999999"
   state: Unknown
 message: "No primary available for shard 1: reads and writes fail there"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -31,6 +31,7 @@ conditions:
   type: KnownFault
 formed: true
 message: "Migrating slots: 2048 left"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: n0-0

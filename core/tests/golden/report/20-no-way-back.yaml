@@ -37,6 +37,7 @@ conditions:
   type: KnownFault
 formed: true
 message: "valkey-c-2-1 (8.1.1): cannot replicate from a primary with a newer version because of data that only the newer version supports (such as HEXPIRE). Set spec.image to the newer version, or delete those keys"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

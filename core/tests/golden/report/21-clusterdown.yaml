@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "valkey-c-1-1: returns CLUSTERDOWN because it cannot reach a majority of the primaries. Check the cluster bus port"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and look for long-running commands and scripts"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

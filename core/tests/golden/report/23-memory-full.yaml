@@ -31,6 +31,7 @@ conditions:
   type: SlotsAssigned
 formed: true
 message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
   node: "0000000000000000000000000000000000000000"

@@ -868,7 +868,7 @@ versions:
                   nullable: true
                   type: boolean
                 giveUpShardAfterSeconds:
-                  description: "For caches: time (at least the node timeout) after which a shard with no reachable copy restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`."
+                  description: "For caches: time (at least `status.minorityTimeoutMs`) after which a shard with no reachable copy restarts WITHOUT its keys, or is refilled according to `spec.backup.onShardLoss`."
                   format: int32
                   maximum: 86400.0
                   minimum: 1.0
@@ -3343,6 +3343,11 @@ versions:
             message:
               description: What the reason means for this cluster, and what to do.
               type: string
+            minorityTimeoutMs:
+              description: How long a primary that is cut off from the majority can accept writes.
+              format: int64
+              nullable: true
+              type: integer
             nodes:
               description: Where each node runs or ran, so that it is still known after its Pod is gone.
               items:

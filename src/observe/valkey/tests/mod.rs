@@ -28,10 +28,7 @@ fn recorded_server(
             "%3\r\n+flags\r\n*1\r\n+on\r\n+passwords\r\n*0\r\n+commands\r\n+-@all +cluster|syncslots\r\n"
                 .to_owned(),
         ),
-        "CLUSTER GETSLOTMIGRATIONS" if version.starts_with('8') => {
-            Some("-ERR unknown subcommand 'GETSLOTMIGRATIONS'. Try CLUSTER HELP.\r\n".to_owned())
-        }
-        "CLUSTER GETSLOTMIGRATIONS" => Some("*0\r\n".to_owned()),
+        "CLUSTER GETSLOTMIGRATIONS" if !version.starts_with('8') => Some("*0\r\n".to_owned()),
         "ACL LIST" => Some(format!("*1\r\n{}", bulk("user default on nopass ~* &* +@all"))),
         "CONFIG GET primaryauth cluster-node-timeout nosuch" => {
             Some("%2\r\n+cluster-node-timeout\r\n+2000\r\n+primaryauth\r\n+pw\r\n".to_owned())

@@ -9,10 +9,11 @@ use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use valkey_cluster_operator::model::memory_pressure::lowered_maxmemory::NO_RECORD;
 use valkey_cluster_operator::model::node::NODENAME;
 use valkey_cluster_operator::model::node::PRIMARY_USER;
+use valkey_cluster_operator::model::ping_interval::PingIntervals;
 use valkey_cluster_operator::model::transfer::journal::CONFIRMATION_POLICY;
 use valkey_cluster_operator::model::valkey_config::{
-    BACKLOG, LOADING_INTERVAL, LOADING_INTERVAL_BYTES, MANUAL_FAILOVER_TIMEOUT_MS, MAXMEMORY,
-    MAXMEMORY_RECORD, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS, ping_interval_ms,
+    BACKLOG, CRASH_MEMORY_TEST, LOADING_INTERVAL, LOADING_INTERVAL_BYTES, MANUAL_FAILOVER_TIMEOUT_MS,
+    MAXMEMORY, MAXMEMORY_RECORD, PING_INTERVAL, SERVE_STALE_DATA, SLOT_STATISTICS,
 };
 use valkey_cluster_operator::model::writes::{MAX_LAG, MIN_REPLICAS};
 use valkey_cluster_operator::model::{
@@ -120,7 +121,6 @@ impl World {
     /// one, not the lower one used during formation. The spec's other settings are applied when the node
     /// joins.
     pub(crate) fn initial_config(&self) -> BTreeMap<String, String> {
-        let desired = &self.resource.desired;
         let failover_timeout = MANUAL_FAILOVER_TIMEOUT_MS.to_string();
         let mut config: BTreeMap<String, String> = [
             ("cluster-replica-no-failover", "no"),
@@ -145,7 +145,8 @@ impl World {
         let spec = self.current_spec();
         let timeout = spec.node_timeout_ms();
         config.insert("cluster-node-timeout".into(), timeout.to_string());
-        config.insert(PING_INTERVAL.into(), ping_interval_ms(desired, timeout).to_string());
+        config.insert(PING_INTERVAL.into(), PingIntervals::new(&spec, timeout).short_ms.to_string());
+        config.insert(CRASH_MEMORY_TEST.into(), "no".into());
         config.insert(LOADING_INTERVAL.into(), LOADING_INTERVAL_BYTES.to_string());
         config.extend(self.start_settings_in_file());
         config.extend(self.valkey.load.into_iter().flat_map(|load| self.memory_settings(&spec, load)));

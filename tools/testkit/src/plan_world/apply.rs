@@ -191,6 +191,7 @@ fn apply_status(s: &mut Snapshot, word: &str) -> ParseResult {
             s.recorded.shards_with_slots = shards?.into_iter().map(Shard).collect();
         }
         "slots" => s.recorded.slots = super::transfers::parse_layout(&value.split('/').collect::<Vec<_>>())?,
+        "minority" => s.recorded.minority_timeout_ms = parse(value)?,
         "budget" => s.low_timeout_budget = parse(value)?,
         _ => return Err(format!("unknown field {key:?}")),
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use valkey_cluster_core::model::acl::{AclList, SystemUserHashes, expected_line};
 use valkey_cluster_core::model::addresses::external::ServiceTarget;
 use valkey_cluster_core::model::balance::{SizeObservation, SlotSizes};
+use valkey_cluster_core::model::ping_interval::PingIntervals;
 use valkey_cluster_core::model::pod::RoleLabel;
 use valkey_cluster_core::model::{
     EffectiveSpec, KubernetesState, Moment, NodeId, NodeReport, ObservationHistory, Observed, Peer, Phase,
@@ -209,7 +210,9 @@ fn report(s: &Snapshot, shard: Shard, index: u16, state: State) -> NodeReport {
     let version = Version::new(9, 1, 2);
     let timeout =
         if state == State::Forming { valkey_config::FORMING_TIMEOUT_MS } else { s.desired.node_timeout_ms() };
-    let mut config = valkey_config::managed_settings(&s.desired, version, timeout);
+    let mut config = valkey_config::managed_settings(version, timeout);
+    let ping_interval_ms = PingIntervals::new(&s.desired, timeout).short_ms;
+    config.insert(valkey_config::PING_INTERVAL.into(), ping_interval_ms.to_string());
     config.insert("cluster-replica-no-failover".into(), "no".into());
     config.insert("maxmemory-policy".into(), "noeviction".into());
     config.insert("maxmemory".into(), "0".into());

@@ -47,6 +47,10 @@ pub(super) fn apply_history(s: &mut Snapshot, words: &[&str]) -> ParseResult {
             let (shard, index) = parse_member(at)?;
             s.monitors.unacknowledged.insert(PodUid::new(format!("u{shard}-{index}")));
         }
+        ["late", ms_ago] => s.monitors.late_reply_at = Some(ago(ms_ago)?),
+        ["changing"] => s.history.pings.is_changing = true,
+        ["settled", ms_ago] => s.history.pings.unneeded_since = Some(ago(ms_ago)?),
+        ["shortened", ms_ago] => s.history.pings.shortened_at = Some(ago(ms_ago)?),
         ["acknowledged"] => s.monitors.unacknowledged.clear(),
         ["cut-off", at, ms] => {
             let (shard, index) = parse_member(at)?;

@@ -10,7 +10,8 @@
 //! spec safe=true give-up=20000   # spec.failoverPolicy. Also: fencing=false.
 //! spread node.shard=Required     # Spread rule, as <node|zone>.<shard|primaries|pods>. Also: pinned=a,b.
 //! status whole=false             # Whether formation is complete. Also: formed (formation has started),
-//!                                # served (shards with slots), shape, budget, slots=0:0-9,20/1:10-19.
+//!                                # served (shards with slots), shape, budget, slots=0:0-9,20/1:10-19,
+//!                                # minority=<status.minorityTimeoutMs>.
 //! warned valkey:9.1.0/hexpire    # Adds an ID to status.reported.knownFaults.
 //! no-deletion-policy             # spec.deletionProtection is set, but nothing enforces it.
 //! declared-dead n1-0             # A user has declared this node dead by annotation.
@@ -122,6 +123,10 @@
 //! past home 1-0 w2               # The node's last known worker.
 //! past unacknowledged 1-0        # The node's host does not acknowledge the operator's TCP packets.
 //! past acknowledged              # All hosts acknowledge them again.
+//! past late 500                  # A node kept its monitor waiting 500 ms ago.
+//! past changing                  # The last plan had work to do.
+//! past settled 3000              # The short ping interval has not been needed for 3000 ms.
+//! past shortened 100             # The nodes got the short ping interval 100 ms ago.
 //! past cut-off 1-0 500           # Likewise, and this primary has been unreachable for 500 ms.
 //! past armed 1-0                 # The node's fence was armed at the last contact.
 //! past synced 1-1 500            # The replica finished its sync 500 ms ago.

@@ -4,7 +4,7 @@
 use super::is_synced_copy_of;
 use crate::model::fence::{RENEW_WITHOUT_LEASE_MS, RENEWAL_MS, WriteCondition};
 use crate::model::step::StopEvidence;
-use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot, Worker};
+use crate::model::{LeadershipState, NodeId, NodeReport, Observed, Peer, Shard, Snapshot, Worker, minority};
 use crate::plan::analysis::failure_domains::{FailureDomains, Spread};
 use crate::plan::analysis::liveness::{
     UnresponsiveNode, may_replicate_unseen, may_serve_unseen, possibly_alive_replicas,
@@ -129,7 +129,7 @@ pub(crate) fn expected_stop<'a>(
         return Some((StopEvidence::Fence, 0));
     }
     if !domains.is_majority_missing() {
-        return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
+        return Some((StopEvidence::Minority, minority::stops_after_ms(s)));
     }
     let worker = primary.worker(v).and_then(|name| s.kubernetes.workers.get(name));
     if worker.is_some_and(Worker::is_given_up) {

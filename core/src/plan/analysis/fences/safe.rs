@@ -9,7 +9,7 @@ use super::has_suspended_timeout;
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::{FENCED_AFTER_MS, JOURNAL_DELAY_MS};
 use crate::model::step::StopEvidence;
-use crate::model::{NodeId, Shard, Snapshot};
+use crate::model::{NodeId, Shard, Snapshot, minority};
 use crate::plan::analysis::failure_domains::FailureDomains;
 use crate::plan::analysis::in_sync::recorded_set;
 use crate::plan::analysis::liveness::{
@@ -98,7 +98,7 @@ pub(crate) fn certain_stop<'a>(
     } else if fence_of(v, primary) == 0 {
         // This unfenced primary is in a minority, so it stops serving after the node timeout. The operator
         // suspends that timeout only on fenced nodes.
-        return Some((StopEvidence::Minority, s.desired.minority_stops_after_ms()));
+        return Some((StopEvidence::Minority, minority::stops_after_ms(s)));
     } else {
         is_fence_unsatisfiable(v, primary)
     };
@@ -113,7 +113,7 @@ pub(crate) fn certain_stop<'a>(
 /// Returns how much longer a primary that is partitioned from the majority may accept writes, in milliseconds. The
 /// result is 0 or less once it has stopped, and `None` if it is not known to have lost the majority.
 pub(crate) fn minority_write_window_ms(s: &Snapshot, primary: &NodeId) -> Option<i64> {
-    Some(s.desired.minority_stops_after_ms() - s.now.since(*s.history.outnumbered_since.get(primary)?))
+    Some(minority::stops_after_ms(s) - s.now.since(*s.history.outnumbered_since.get(primary)?))
 }
 
 /// Returns how many replicas the primary's recorded fence requires; 0 if it has no fence.

@@ -4,7 +4,7 @@
 //! The operator itself may be partitioned, so it needs a second witness: the other primaries, or
 //! Kubernetes if none of them responds.
 
-use crate::model::{LeadershipState, Observed, ProbeFailure, Snapshot, Worker};
+use crate::model::{LeadershipState, Observed, ProbeFailure, Snapshot, Worker, minority};
 use crate::view::{ClusterView, Member};
 
 /// Whether the member is unresponsive and its shard has been given up.
@@ -29,14 +29,14 @@ pub(crate) fn is_given_up_with_worker(s: &Snapshot, worker: &Worker) -> bool {
     worker.unreachable_since.is_some_and(|since| s.now.since(since) >= give_up_timeout_ms)
 }
 
-/// Returns the configured timeout, but at least the node timeout, since the primary may only be busy.
+/// Returns the configured timeout, but at least the time for which the primary may be busy or accept writes.
 /// Returns `None` if it is not set, or if this process is not the leader.
 fn give_up_timeout_ms(s: &Snapshot) -> Option<i64> {
     if s.leadership != LeadershipState::Leader {
         return None;
     }
     let configured = s.desired.failover.give_up_after_ms?;
-    Some(configured.max(i64::from(s.desired.node_timeout_ms())))
+    Some(configured.max(minority::stops_after_ms(s)))
 }
 
 fn probe_timed_out(member: &Member<'_>) -> bool {

@@ -21,8 +21,9 @@ use crate::model::setting_values::parse_bytes;
 use crate::model::transfer::journal::CONFIRMATION_POLICY;
 use crate::model::valkey_config::{
     BUFFER_LIMITS, COMPRESSION, DUAL_CHANNEL, GUARD_MARKER_SETTING, IMPORT_MODE, KEYSPACE_EVENTS,
-    LOAD_WITHOUT_SWAPDB, MAXMEMORY, MAXMEMORY_RECORD, NODE_TIMEOUT, POSTPONE_SYNCS, SERVE_STALE_DATA,
-    SLOT_STATISTICS, SYNC_DELAY, SYNC_LOAD, WITHOUT_FILES, is_marked_by_guard, managed_settings,
+    LOAD_WITHOUT_SWAPDB, MAXMEMORY, MAXMEMORY_RECORD, NODE_TIMEOUT, PING_INTERVAL, POSTPONE_SYNCS,
+    SERVE_STALE_DATA, SLOT_STATISTICS, SYNC_DELAY, SYNC_LOAD, WITHOUT_FILES, is_marked_by_guard,
+    managed_settings,
 };
 use crate::model::writes::{MAX_LAG, MIN_REPLICAS};
 use crate::model::{NodeReport, Shard};
@@ -59,7 +60,7 @@ impl<'v> Resolver<'v> {
         s.set(Saved, &member.pod.original_config);
 
         // 2. The operator's defaults.
-        s.set(Cluster, managed_settings(desired, node.version, timeout));
+        s.set(Cluster, managed_settings(node.version, timeout));
         s.set(Memory, &budget);
         s.set(Memory, [(COMPRESSION, "no")]);
         s.set_if(!has_guard, Memory, &[(SYNC_DELAY, &forks::sync_delay_s(v, node).to_string())]);
@@ -101,6 +102,7 @@ impl<'v> Resolver<'v> {
         s.leave_if(is_fence_setting(desired, MAX_LAG), &[MAX_LAG]); // The fence
         s.leave_if(desired.has_journal(), &[CONFIRMATION_POLICY]); // The in-sync set
         s.leave_if(has_suspended_timeout(node), &[NODE_TIMEOUT]); // Serving without a majority
+        s.leave_if(!desired.config.contains_key(PING_INTERVAL), &[PING_INTERVAL]); // Ping on demand
         s.leave_if(has_lowered_maxmemory(member), &[MAXMEMORY_RECORD]); // Memory pressure
         s.leave_if(is_closed && memory::is_being_restored(v, node), &[MAXMEMORY]); // The restore Pod
         s.leave_if(is_gated && has_guard, &[SYNC_DELAY, GUARD_MARKER_SETTING]); // The fork guard

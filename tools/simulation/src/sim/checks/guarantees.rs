@@ -24,6 +24,9 @@ const STALL_DETECTION_MS: i64 = 2_000;
 /// can reach the winner to pause it.
 const ELECTION_OVERLAP_MS: i64 = 1_000;
 
+/// The longest ping interval for which `ELECTION_OVERLAP_MS` holds. A longer one in `spec.config` adds the difference.
+const SAFE_PING_INTERVAL_MS: i64 = 800;
+
 /// Once a primary that lacks confirmed writes has served for this many milliseconds, the operator may leave the
 /// decision to the user instead of refilling the shard.
 const KEEP_STALE_PRIMARY_AFTER_MS: i64 = 30_000;
@@ -125,10 +128,13 @@ impl World {
         let is_force_deleted = matches!(old.dies_at, Some((_, ExitCause::Environment)));
         let is_reachable_by_operator =
             self.processes.iter().any(|process| self.is_running(process) && self.can_query(process, new));
+        let has_users_interval = self.resource.desired.config.contains_key("cluster-ping-interval");
+        let extra_ms =
+            if has_users_interval { (old.ping_interval_ms() - SAFE_PING_INTERVAL_MS).max(0) } else { 0 };
         is_within(old.resumed_at, STALL_DETECTION_MS)
             || self.checks.partitions.presumed_dead.iter().any(|id| self.valkey.nodes.contains_key(id))
             || is_force_deleted
-            || (is_within(new.elected_at, ELECTION_OVERLAP_MS) && !is_reachable_by_operator)
+            || (is_within(new.elected_at, ELECTION_OVERLAP_MS + extra_ms) && !is_reachable_by_operator)
     }
 
     /// Checks that a writable primary has every confirmed write, unless `Fast` has replaced it. A

@@ -231,7 +231,7 @@ fn node_line(id: &NodeId, e: &Entry) -> NodeLine {
         connected: e.connected,
         // 0 if the peer answers. Otherwise, a ping has been unanswered for a second, with 0 as the current
         // time.
-        ping_sent: if e.answers() { 0 } else { -1000 },
+        ping_sent: if e.answers { 0 } else { -1000 },
         slots: e.slots.clone(),
         open_slots: Vec::new(),
     }

@@ -7,6 +7,7 @@ mod execute;
 mod exits;
 mod fork_guard;
 mod guard;
+mod late_replies;
 mod load_sampler;
 pub mod mutant;
 pub(crate) mod observe;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use rand::RngExt as _;
 use valkey_cluster_operator::execute::lanes::{PRIORITY_LANES, ends_lane, into_lanes, skip_dependents};
 use valkey_cluster_operator::model::monitors::MonitorState;
+use valkey_cluster_operator::model::ping_interval::interval_after_late_reply_ms;
 use valkey_cluster_operator::model::{
     BlockReason, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan, SecretState, Snapshot,
     StepResult, ValkeyState,
@@ -66,6 +68,7 @@ impl World {
         operator.monitors = MonitorState {
             guards: self.guard_states(index),
             unacknowledged: self.unacknowledged(&operator),
+            late_reply_at: self.processes[index].late_reply_at,
             last_contacts: self.last_contacts(),
             offsets: self.processes[index].offsets.clone(),
             own_worker: self.processes[index].worker.clone(),
@@ -88,6 +91,7 @@ impl World {
         if let Some(why) = self.migration_outside_layout(&snapshot, &plan) {
             self.checks.record_violation(self.now, why);
         }
+        self.processes[index].short_ping_interval_ms = interval_after_late_reply_ms(&snapshot);
         self.processes[index].fence_orders.clone_from(&plan.fences);
         self.processes[index].pods_known_lost.clone_from(&snapshot.monitors.unacknowledged);
         self.processes[index].planned_without_lease_at = (!may_renew_fences(&snapshot)).then_some(self.now);

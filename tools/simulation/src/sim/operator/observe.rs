@@ -345,7 +345,7 @@ fn peer(e: &crate::sim::valkey::Entry) -> Peer {
         failed: e.failed,
         suspected: e.suspected && !e.failed,
         connected: e.connected,
-        answers: e.answers(),
+        answers: e.answers,
         endpoint: None,
     }
 }

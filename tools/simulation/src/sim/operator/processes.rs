@@ -172,6 +172,7 @@ impl World {
         self.processes[index].contacts.clear();
         self.processes[index].links.clear();
         self.processes[index].offsets.clear();
+        (self.processes[index].late_reply_at, self.processes[index].pings_shortened_at) = (None, None);
         self.disarm_unrequested_fences(index);
     }
 
@@ -247,7 +248,9 @@ impl World {
     /// Every `POLL_INTERVAL_MS`, polls the reachable nodes, and records each one's write count and whether its
     /// fence appears to be armed.
     fn monitor(&mut self, index: usize) {
-        if self.now % ticks(POLL_INTERVAL_MS) != 0 {
+        let is_polling = self.now % ticks(POLL_INTERVAL_MS) == 0;
+        self.react_to_late_replies(index, is_polling);
+        if !is_polling {
             return;
         }
         let is_waiting =

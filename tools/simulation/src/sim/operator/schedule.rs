@@ -81,6 +81,8 @@ impl World {
             (node.id.as_str(), node.replica_of.is_some(), node.repl.up, awaits_fork).hash(state);
             let needed_replicas =
                 WriteCondition::in_settings(&node.config).map(|condition| condition.replicas);
+            // A monitor sees that `CONFIG SET` was called.
+            node.ping_interval_ms().hash(state);
             (node.fork.is_some(), needed_replicas > Some(0), node.lacks_replicas(self.now)).hash(state);
         }
         state.finish()

@@ -224,11 +224,12 @@ impl<'w> Canonicalizer<'w> {
 
     /// Describes a peer's entry in a node's `CLUSTER NODES`.
     fn entry(&self, id: &NodeId, e: &Entry) -> String {
-        let flags = (e.handshake, e.started_by_meet, e.suspected, e.failed, e.connected, e.answers());
+        let flags = (e.handshake, e.started_by_meet, e.suspected, e.failed, e.connected, e.answers);
         let ip = e.ip.and_then(|ip| self.ips.get(&ip));
         let times = (
             self.capped_age(e.since).min(60),
-            self.capped_age(e.last_heard_at),
+            (self.capped_age(e.last_heard_at), self.capped_age(e.pong_at)),
+            e.ping_sent_at.map(|at| self.capped_age(at)),
             if e.failed { self.capped_age(e.failed_at).min(60) } else { 0 },
         );
         let reports: Vec<_> =

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use valkey_cluster_operator::model::fence::{Fence, FenceOrder, LastContact};
 use valkey_cluster_operator::model::offset_log::OffsetSample;
-use valkey_cluster_operator::model::{NodeId, PodUid, WorkerName};
+use valkey_cluster_operator::model::{Moment, NodeId, PodUid, WorkerName};
 
 use crate::sim::state::operator::WatchCaches;
 
@@ -42,6 +42,12 @@ pub(crate) struct Process {
     pub contacts: BTreeMap<PodUid, LastContact>,
     /// The last polls that showed new writes on each Pod's primary, oldest first.
     pub offsets: BTreeMap<PodUid, Vec<OffsetSample>>,
+    /// The ping interval that the monitors set when a node replies late, in milliseconds.
+    pub short_ping_interval_ms: Option<u32>,
+    /// When a node last replied late.
+    pub late_reply_at: Option<Moment>,
+    /// When the monitors last shortened the ping interval.
+    pub pings_shortened_at: Option<Moment>,
 }
 
 /// An armed fence.

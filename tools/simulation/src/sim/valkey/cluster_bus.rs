@@ -5,6 +5,7 @@
 //! - gossip adds an unknown id with its address, without a handshake
 //! - only MEET introduces a node that no other node knows
 //! - the higher config epoch owns a slot
+//! - the node timeout counts from the first unanswered ping, and a pong that gossip reports postpones the next ping
 //! - a node is marked as failed when a majority of the slot owners suspect it
 
 use rand::RngExt as _;
@@ -13,8 +14,8 @@ use rand_chacha::ChaCha12Rng;
 use valkey_cluster_operator::model::addresses::announcement::announced_address_in;
 use valkey_cluster_operator::model::{NodeId, Slots};
 
-use crate::sim::ticks;
 use crate::sim::valkey::{Entry, Node, Valkey};
+use crate::sim::{TICK_MS, ticks};
 
 /// A cluster bus packet.
 #[derive(Clone, Debug)]
@@ -26,9 +27,25 @@ struct Packet {
     slots: Slots,
     epoch: u64,
     current_epoch: u64,
-    /// Some of the sender's peers: ID, address, and whether it considers the peer suspected or failed.
-    gossip: Vec<(NodeId, std::net::IpAddr, bool)>,
+    gossip: Vec<Gossip>,
 }
+
+/// What a packet says about one of the sender's peers.
+#[derive(Clone, Debug)]
+struct Gossip {
+    id: NodeId,
+    ip: std::net::IpAddr,
+    is_failing: bool,
+    /// The tick of the sender's last pong from it, rounded down to a whole second.
+    pong_at: i64,
+}
+
+/// A ping is overdue after this many milliseconds.
+const PING_OVERDUE_MS: i64 = 250;
+
+/// The simulated pings of a node with a short interval deliver its state only about this often, in milliseconds, so
+/// that nodes disagree for longer than real ones.
+const STATE_INTERVAL_MS: i64 = 800;
 
 /// An UPDATE message for a sender whose slot claim is outdated: the actual owner, its epoch and its
 /// slots.
@@ -43,7 +60,7 @@ impl Valkey {
         for id in &order {
             self.run_handshakes(id, now, rng);
             self.send_pings(id, now, rng);
-            self.update_bus_links(id);
+            self.update_bus_links(id, now);
             self.detect_failures(id, now);
         }
         for id in &order {
@@ -121,7 +138,7 @@ impl Valkey {
 
     /// Updates the link states. A closed connection is detected immediately, but an unreachable address
     /// only after the node timeout.
-    fn update_bus_links(&mut self, id: &NodeId) {
+    fn update_bus_links(&mut self, id: &NodeId, now: i64) {
         let node = &self.nodes[id];
         let link_state = |(peer, e): (&NodeId, &Entry)| {
             let listener = e.ip.and_then(|ip| self.node_at(ip, Some(&node.worker)));
@@ -130,11 +147,15 @@ impl Valkey {
                 None if e.ip.is_some_and(|ip| self.firewall_resets_at(ip, Some(&node.worker))) => false,
                 None => e.ip.is_some_and(|ip| !self.refuses_connections(ip)) && !e.suspected && !e.failed,
             };
-            (is_open, if listener.is_some() { 0 } else { e.silent_ticks + 1 })
+            (is_open, listener.is_some())
         };
-        let links: Vec<(bool, i64)> = node.peers.iter().map(link_state).collect();
-        for (entry, link_state) in self.get_mut(id).peers.values_mut().zip(links) {
-            (entry.connected, entry.silent_ticks) = link_state;
+        let links: Vec<(bool, bool)> = node.peers.iter().map(link_state).collect();
+        for (entry, (is_open, is_listening)) in self.get_mut(id).peers.values_mut().zip(links) {
+            if is_listening && entry.ping_sent_at.take().is_some() {
+                entry.pong_at = now;
+            }
+            entry.connected = is_open;
+            entry.answers = entry.ping_sent_at.is_none_or(|at| now - at < ticks(PING_OVERDUE_MS));
         }
     }
 
@@ -145,17 +166,17 @@ impl Valkey {
 
     fn packet(&self, from: &NodeId, rng: &mut ChaCha12Rng) -> Packet {
         let node = &self.nodes[from];
-        let mut known: Vec<(NodeId, std::net::IpAddr, bool)> = node
-            .peers
-            .iter()
-            .filter(|(_, e)| !e.handshake)
-            .filter_map(|(id, e)| Some((id.clone(), e.ip?, e.suspected || e.failed)))
-            .collect();
+        let describe = |(id, e): (&NodeId, &Entry)| {
+            let pong_at = e.pong_at - e.pong_at.rem_euclid(ticks(1000));
+            Some(Gossip { id: id.clone(), ip: e.ip?, is_failing: e.suspected || e.failed, pong_at })
+        };
+        let mut known: Vec<Gossip> =
+            node.peers.iter().filter(|(_, e)| !e.handshake).filter_map(describe).collect();
         known.shuffle(rng);
         let gossip_count = 3.max(known.len() / 10);
         let (mut gossip, rest) =
             (known.iter().take(gossip_count).cloned().collect::<Vec<_>>(), known.iter().skip(gossip_count));
-        gossip.extend(rest.filter(|(_, _, failing)| *failing).cloned());
+        gossip.extend(rest.filter(|peer| peer.is_failing).cloned());
         Packet {
             from: from.clone(),
             ip: node.ip,
@@ -169,17 +190,23 @@ impl Valkey {
     }
 
     fn send_pings(&mut self, id: &NodeId, now: i64, rng: &mut ChaCha12Rng) {
-        let node = &self.nodes[id];
-        // Ping less often than a real small cluster does, so that nodes disagree for longer.
-        let ping_interval = ticks((node.timeout_ms() / 2).min(1000));
-        let peers: Vec<NodeId> = node
-            .peers
-            .iter()
-            .filter(|(_, e)| {
-                !e.handshake && (now - e.last_heard_at >= ping_interval || rng.random_bool(0.15))
-            })
-            .map(|(i, _)| i.clone())
-            .collect();
+        let node = self.get_mut(id);
+        let interval_ms = node.ping_interval_ms();
+        let state_interval = ticks((node.timeout_ms() / 2).min(STATE_INTERVAL_MS));
+        // Valkey also pings one peer a second, whatever the interval.
+        let ticks_per_random_ping =
+            if interval_ms < STATE_INTERVAL_MS { 7 } else { 10 * u32::try_from(node.peers.len()).unwrap() };
+        let mut peers = Vec::new();
+        for (peer, e) in node.peers.iter_mut().filter(|(_, e)| !e.handshake) {
+            let is_due = (now - e.pong_at) * TICK_MS > interval_ms;
+            let is_chosen = rng.random_ratio(1, ticks_per_random_ping);
+            if is_due || is_chosen {
+                e.ping_sent_at.get_or_insert(now);
+            }
+            if is_chosen || (e.ping_sent_at.is_some() && now - e.last_heard_at >= state_interval) {
+                peers.push(peer.clone());
+            }
+        }
         for peer in peers {
             self.ping(id, &peer, now, rng);
         }
@@ -219,7 +246,7 @@ impl Valkey {
         self.apply_updates(peer, updates, now);
         let fail_undo_ticks = ticks(2 * self.nodes[id].timeout_ms());
         if let Some(entry) = self.get_mut(id).peers.get_mut(peer) {
-            entry.last_heard_at = now;
+            (entry.last_heard_at, entry.pong_at, entry.ping_sent_at) = (now, now, None);
             entry.suspected = false;
             // A slot owner stays marked as failed for twice the node timeout, even if it responds again.
             let stays_failed =
@@ -268,18 +295,21 @@ impl Valkey {
     fn gossip(&mut self, receiver: &NodeId, p: &Packet, now: i64) {
         let sender_owns_slots = p.replica_of.is_none() && !p.slots.is_empty();
         let node = self.get_mut(receiver);
-        for (id, ip, failing) in &p.gossip {
+        for Gossip { id, ip, is_failing, pong_at } in &p.gossip {
             if *id == node.id {
                 continue;
             }
             match node.peers.get_mut(id) {
-                Some(entry) if sender_owns_slots && *failing => {
+                Some(entry) if sender_owns_slots && *is_failing => {
                     entry.reports.insert(p.from.clone(), now);
                 }
                 Some(entry) => {
                     entry.reports.remove(&p.from);
-                    if entry.ip.is_none() && !failing {
+                    if entry.ip.is_none() && !is_failing {
                         entry.ip = Some(*ip);
+                    }
+                    if !is_failing && entry.ping_sent_at.is_none() && entry.reports.is_empty() {
+                        entry.pong_at = entry.pong_at.max(*pong_at);
                     }
                 }
                 None if !node.banned.contains_key(id) => {
@@ -301,7 +331,7 @@ impl Valkey {
         let mut failed = Vec::new();
         for (peer, entry) in node.peers.iter_mut().filter(|(_, e)| !e.handshake) {
             entry.reports.retain(|by, at| now - *at <= 2 * timeout && voters.contains(by));
-            if entry.ip.is_some() && now - entry.last_heard_at > timeout {
+            if entry.ip.is_some() && entry.ping_sent_at.is_some_and(|at| now - at > timeout) {
                 entry.suspected = true;
             }
             if entry.suspected && !entry.failed && entry.reports.len() + own_vote >= quorum {

@@ -60,10 +60,15 @@ pub struct Entry {
     pub(crate) failed_at: i64,
     /// Whether the bus connection is open.
     pub(crate) connected: bool,
-    /// The number of consecutive ticks for which the peer has been unresponsive.
-    pub(crate) silent_ticks: i64,
+    /// The tick at which the outstanding ping was sent. The node timeout counts from there.
+    pub(crate) ping_sent_at: Option<i64>,
+    /// Whether the peer has no overdue ping.
+    pub(crate) answers: bool,
+    /// The tick of the last pong, which another node may have received instead.
+    pub(crate) pong_at: i64,
     /// The tick at which the entry was created.
     pub(crate) since: i64,
+    /// The tick at which a pong last delivered the peer's state.
     pub(crate) last_heard_at: i64,
     /// The slot owners that reported the node as failed, and when.
     pub(crate) reports: BTreeMap<NodeId, i64>,
@@ -89,17 +94,13 @@ impl Entry {
             failed: false,
             failed_at: 0,
             connected: true,
-            silent_ticks: 0,
+            ping_sent_at: None,
+            answers: true,
+            pong_at: now,
             since: now,
             last_heard_at: now,
             reports: BTreeMap::new(),
         }
-    }
-
-    /// Whether the peer has no overdue ping. A ping is sent within 0.3 s and becomes overdue 0.25 s later,
-    /// which rounds up to 0.6 s of silence.
-    pub(crate) fn answers(&self) -> bool {
-        self.silent_ticks < crate::sim::ticks(600)
     }
 }
 
@@ -221,6 +222,12 @@ pub struct Node {
 impl Node {
     pub(crate) fn timeout_ms(&self) -> i64 {
         self.config.get("cluster-node-timeout").and_then(|v| v.parse().ok()).unwrap_or(15_000)
+    }
+
+    /// Returns the milliseconds after a pong at which the node pings that peer again.
+    pub(crate) fn ping_interval_ms(&self) -> i64 {
+        let configured = self.config.get("cluster-ping-interval").and_then(|v| v.parse().ok());
+        configured.filter(|ms| *ms > 0).unwrap_or_else(|| self.timeout_ms() / 2)
     }
 
     /// Whether `cluster-replica-no-failover` is set, which the operator does to replicas that it is going

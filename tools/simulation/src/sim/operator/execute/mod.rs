@@ -16,6 +16,7 @@ use valkey_cluster_operator::model::copy_sample::KeyDifference;
 use valkey_cluster_operator::model::memory_pressure::defrag::ACTIVE_DEFRAG;
 use valkey_cluster_operator::model::node::{NODENAME, RELEASED_PREFIX};
 use valkey_cluster_operator::model::step::DeletionPrecondition;
+use valkey_cluster_operator::model::valkey_config::PING_INTERVAL;
 use valkey_cluster_operator::model::valkey_config::SERVE_STALE_DATA;
 use valkey_cluster_operator::model::{
     DataLayout, Desired, Failure, NodeStep, Outcome, PodName, PodUid, Shard, Slots, Snapshot, Step, Target,
@@ -194,6 +195,10 @@ impl World {
             NodeStep::KeepServing { on, settings } => {
                 self.verified_facts(on).map_err(stale)?;
                 self.valkey.get_mut(&on.node).config.extend(settings.clone());
+            }
+            NodeStep::SetPingInterval { on, ms } => {
+                self.verified_facts(on).map_err(stale)?;
+                self.valkey.get_mut(&on.node).config.insert(PING_INTERVAL.to_owned(), ms.to_string());
             }
             NodeStep::EnableDefrag { on } => {
                 self.verified_facts(on).map_err(stale)?;

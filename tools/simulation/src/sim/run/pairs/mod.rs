@@ -70,8 +70,9 @@ static FAULTS: [TargetedFault; 31] = [
 ];
 
 /// `safe` and `fast` use the failover mode of that name, with a continuous backup. `cache` is `Fast` without a
-/// backup, and `unfenced` also disables split-brain protection.
-const MODES: [&str; 4] = ["safe", "fast", "cache", "unfenced"];
+/// backup, and `unfenced` also disables split-brain protection. `rare-pings` is `safe` with Valkey's own ping interval in
+/// `spec.config`.
+const MODES: [&str; 5] = ["safe", "rare-pings", "fast", "cache", "unfenced"];
 
 /// The workers that a cluster runs on. There are always three.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -98,7 +99,7 @@ struct Cluster {
 
 impl Cluster {
     fn has_journal(self) -> bool {
-        matches!(self.mode, "safe" | "fast")
+        matches!(self.mode, "safe" | "rare-pings" | "fast")
     }
 }
 

@@ -175,7 +175,11 @@ fn stages_of(settled: &World, change: Change) -> Vec<World> {
 /// Forms a cluster with this configuration, places the operators and the journal Pod, and lets it settle.
 fn settled_world(cluster: Cluster) -> World {
     let Cluster { size: (shards, replicas), workers, mode } = cluster;
-    let mode = if mode == "cache" { "fast" } else { mode };
+    let mode = match mode {
+        "cache" => "fast",
+        "rare-pings" => "safe\nat 0 config cluster-ping-interval=0",
+        mode => mode,
+    };
     let options = match workers {
         Workers::Spare => "",
         Workers::Full => "strict",
@@ -204,6 +208,10 @@ fn settled_world(cluster: Cluster) -> World {
         cluster.has_journal(),
         "{cluster:?}: confirmed writes"
     );
+    // A pair at rest starts with the idle ping interval, and a pair in a change mostly with the short one.
+    let idle_ms = if cluster.mode == "safe" { 800 } else { 3000 };
+    let mut nodes = settled.world.valkey.nodes.values();
+    assert!(nodes.all(|node| node.ping_interval_ms() == idle_ms), "{cluster:?} does not ping rarely");
     settled.world.has_real_schedule = true;
     settled.world
 }

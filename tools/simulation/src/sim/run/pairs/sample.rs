@@ -25,14 +25,16 @@ const SHAPES: [((u16, u16), Workers); 9] = [
 ];
 
 /// The modes, repeated according to their weights.
-const WEIGHTED_MODES: [&str; 8] = ["safe", "safe", "safe", "safe", "fast", "fast", "cache", "unfenced"];
+const WEIGHTED_MODES: [&str; 9] =
+    ["safe", "safe", "safe", "safe", "rare-pings", "fast", "fast", "cache", "unfenced"];
 
 /// At least as many stages as any change has.
 const MAX_STAGES: usize = 60;
 
 /// Pairs that are in every sample. Each passes only because of one specific rule in the operator, so a random sample
 /// would rarely catch a regression in that rule.
-const ALWAYS_SAMPLED: [&str; 54] = [
+const ALWAYS_SAMPLED: [&str; 55] = [
+    "3x1/rare-pings/scale-out@45/cut-primary!/0.2/kill-journal",
     "1x0/safe/scale-out@13/kill-last/0.1/no-api",
     "1x0/safe/restart-primary/25.0/no-storage",
     "3x1-zones/safe/update@10/power-primary!/25.0/none",
