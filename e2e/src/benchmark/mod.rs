@@ -8,6 +8,7 @@ mod fleet;
 mod fork_writes;
 mod guarantees;
 mod idle;
+mod idle_traffic;
 mod job_queues;
 mod many_at_once;
 mod measurement;
@@ -63,6 +64,7 @@ const MEASUREMENTS: &[Measurement] = &[
     fleet::many_clusters::MEASUREMENT,
     many_at_once::MEASUREMENT,
     idle::MEASUREMENT,
+    idle_traffic::MEASUREMENT,
 ];
 
 /// Timeout for one whole measurement.

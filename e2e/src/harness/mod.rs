@@ -13,6 +13,7 @@ pub(crate) mod external;
 pub(crate) mod failovers;
 pub(crate) mod fault_guard;
 pub(crate) mod host_server;
+pub(crate) mod idle_usage;
 pub(crate) mod kubectl_watch;
 pub(crate) mod leak_watch;
 pub(crate) mod load;

@@ -21,6 +21,7 @@ use simulation::api_server::controller::{cluster, worker};
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::sleep;
 use valkey_cluster_operator::api::{State, ValkeyCluster};
+use valkey_cluster_operator::model::valkey_config::PING_INTERVAL;
 use valkey_cluster_operator::valkey::{ConnectOptions, Connector as _, FredConnector, commands};
 
 use super::bystanders::{PROTOTYPE, copy_prototype};
@@ -151,6 +152,8 @@ fn is_ready(cluster: &ValkeyCluster) -> bool {
 async fn create_cluster(api: &ApiServer, namespace: &str, kubelet: &mut Kubelet) -> Result<()> {
     let mut resource = cluster(namespace, CLUSTER_NAME);
     (resource.metadata.uid, resource.spec.replicas) = (Some(namespace.to_owned()), Some(1));
+    // With a fixed ping interval, only a fence calls `CONFIG SET`. The clusters also share their servers.
+    resource.spec.config.insert(PING_INTERVAL.to_owned(), "3000".into());
     api.put(&resource);
     wait_for_ready_shard(api, namespace, kubelet, 0, None).await.map(drop)
 }

@@ -32,8 +32,8 @@ const MAX_WRITE_GAP: Duration = Duration::from_millis(250);
 /// The maximum write gap if the standby operator has to promote the replica. The standby first gives the leader 0.3
 /// s to promote it.
 const MAX_STANDBY_GAP: Duration = Duration::from_millis(700);
-/// The maximum write gap with Valkey's own election, which starts after the node timeout.
-const MAX_ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 + 3000);
+/// The maximum write gap with Valkey's own election, which starts after the idle ping interval and the node timeout.
+const MAX_ELECTION_GAP: Duration = Duration::from_millis(NODE_TIMEOUT_MS as u64 * 3 / 2 + 3000);
 /// How long to wait for the Lease to expire before killing servers.
 const LEASE_EXPIRY: Duration = Duration::from_secs(14);
 /// The pause after killing each primary during the API server outage.

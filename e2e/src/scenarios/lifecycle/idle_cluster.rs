@@ -1,5 +1,5 @@
-//! Tests that the operator leaves a Ready cluster alone: no API writes, no changes and almost no CPU
-//! use.
+//! Tests that the operator leaves a Ready cluster alone: no API writes, no changes, little network traffic
+//! and almost no CPU use.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
+use crate::harness::idle_usage::{quietest, wait_for_ping_interval};
 use crate::harness::operator::operator_install;
 use crate::harness::operator::operator_metrics::pages_by_pod;
 use crate::harness::operator::operator_usage::cpu_seconds;
@@ -25,14 +26,16 @@ use sandbox::Sandbox;
 
 pub(crate) const SCENARIO: Scenario = Scenario {
     module: module_path!(),
-    about: "an idle cluster causes no API writes and almost no operator CPU use",
+    about: "an idle cluster causes no API writes, little traffic and almost no operator CPU use",
     run: |context| run(context).boxed_local(),
 };
 
 /// How long the cluster is observed.
 const WATCH_DURATION: Duration = Duration::from_mins(1);
-/// How long after Ready the final events and status update may still be written.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
+/// The ping interval of a settled cluster. By the time the nodes have it, the final events and status are written.
+const IDLE_PING_INTERVAL: Duration = Duration::from_secs(3);
+/// The most that the Pods may send together, in kB/s.
+const MAX_TRAFFIC: f64 = 150.0;
 /// The number of clusters with which `measure_many_clusters` measures the operator's CPU use.
 const CLUSTER_COUNT: u32 = 20;
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
@@ -45,11 +48,13 @@ async fn run(context: &TestContext) -> Result<()> {
     let cluster = context.cluster(json!({ "shards": 3, "replicas": 1 })).await?;
     cluster.ready(cluster.applied, Duration::from_mins(2)).await?;
     wait_for_budgets(context, &cluster).await?;
-    tokio::time::sleep(SETTLE_TIME).await;
+    wait_for_ping_interval(&cluster, IDLE_PING_INTERVAL).await?;
     let (versions, cpu_before) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
     let log_offset = std::fs::metadata(sandbox.audit_log_path())?.len();
-    tokio::time::sleep(WATCH_DURATION).await;
+    let traffic = quietest(context, &cluster, WATCH_DURATION).await?.kilobytes_per_second;
     let shares = cpu_shares(context, &cpu_before).await?;
+    context.say(format_args!("the Pods send {traffic:.0} kB/s"));
+    ensure!(traffic <= MAX_TRAFFIC, "the Pods send {traffic:.0} kB/s");
     let now = self::resource_versions(context, &cluster).await?;
     let changed: Vec<_> = now.iter().filter(|(k, v)| versions.get(*k) != Some(*v)).collect();
     ensure!(

@@ -98,6 +98,18 @@ impl RunningContainer {
         Ok(std::fs::read_dir(format!("/proc/{}/fd", self.init_process()?))?.count())
     }
 
+    /// Returns the bytes that the container's Pod has sent over the network, including packet headers.
+    ///
+    /// # Errors
+    /// If the container is no longer running.
+    pub fn sent_bytes(&self) -> Result<f64> {
+        let devices = std::fs::read_to_string(format!("/proc/{}/net/dev", self.init_process()?))?;
+        // Eight counters for received packets come first.
+        let sent =
+            devices.lines().find_map(|line| line.trim().strip_prefix("eth0:")?.split_whitespace().nth(8));
+        Ok(sent.context("the Pod has no interface eth0")?.parse()?)
+    }
+
     fn init_process(&self) -> Result<i32> {
         let pid = procfs::container_init(&self.id);
         pid.with_context(|| format!("container {} is no longer running", self.id))

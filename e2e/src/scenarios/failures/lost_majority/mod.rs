@@ -53,7 +53,7 @@ pub(crate) const MAX_OVERLAP: Duration = Duration::from_secs(3);
 const PAST_NODE_TIMEOUT: Duration = Duration::from_secs(9);
 /// `giveUpShardAfterSeconds` in `check_unreplicated_shards`: how long the operator waits before recreating a lost shard
 /// empty.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(8);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 /// Timeout for a new Pod to start and join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
