@@ -44,7 +44,7 @@ pub fn build_network_policy(desired: &Desired) -> NetworkPolicy {
     let members = || Some(vec![cluster_pods(desired, CLUSTER_UID)]);
     let mut ingress = vec![
         ingress_rule(CLIENT_PORT, clients.clone()),
-        // Nodes only listen on this port while TLS is being enabled or disabled.
+        // Nodes only listen on this port while TLS is being enabled or disabled. A closed primary Service uses it too.
         ingress_rule(i32::from(SEPARATE_TLS_PORT), clients.clone()),
         ingress_rule(BUS_PORT, members()),
     ];

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::{Addresses, Route};
 use crate::model::Advice;
@@ -11,6 +12,10 @@ use crate::model::tls_mode::CLIENT_PORT;
 
 /// The first Valkey version that can announce different ports to clients and to peers.
 pub const CLIENT_PORTS_SINCE: Version = Version::new(9, 0, 0);
+
+/// The upper limit of [`Access::closing_time`], because the pass waits and new connections are refused meanwhile. It
+/// is the default sync period of kube-proxy, which is then free to apply the next route immediately.
+const MAX_CLOSING_TIME: Duration = Duration::from_secs(1);
 
 /// How clients reach individual nodes, other than by Pod IP.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -36,6 +41,12 @@ impl Access {
     /// Whether the nodes should announce Service addresses.
     pub fn has_stable_addresses(&self) -> bool {
         self.addresses == Some(Addresses::Service)
+    }
+
+    /// How long a planned failover keeps serving the open connections of standalone clients after the primary Service
+    /// has closed on the operator's worker. The other workers need this time to follow.
+    pub fn closing_time(&self) -> Duration {
+        Duration::from_millis(self.min_reachable_ms.unsigned_abs()).min(MAX_CLOSING_TIME)
     }
 }
 

@@ -41,7 +41,7 @@ pub enum ApiStep {
         /// The Pod to route to; `None` derives the selector from `target`.
         route: Option<Route>,
     },
-    /// Points a Service at another Pod, and changes nothing else.
+    /// Points a Service at another Pod, and changes nothing else. Without a route, the primary Service is closed.
     RouteService {
         /// The Service name.
         name: String,

@@ -1,5 +1,9 @@
 //! Builds the per-node Services, the primary Service, and the seed Service that external clients connect to first. A
 //! Service's route records its holder and the Pod that it selects.
+//!
+//! A primary Service without a route is *closed*: it leads to a port on which no node listens, so the Pods refuse new
+//! connections as they do after a crash. It must keep its endpoints, because kube-proxy refuses connections to a
+//! Service without any only unreliably. See docs/contribute/design/stable-addresses.md.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -127,14 +131,12 @@ pub fn build_node_service(
     // `ADDED_METADATA` lists the custom annotations. Set it even if empty, so that removing the last one from
     // the spec is detected as drift.
     all_annotations.entry(ADDED_METADATA.to_owned()).or_default();
-    let route_entries = route_annotations(desired, route).into_iter();
-    all_annotations.extend(route_entries.filter_map(|(key, value)| Some((key.to_owned(), value?))));
-    let ports = PORTS.into_iter().take(if route.is_some() && !kind.is_external() { PORTS.len() } else { 1 });
+    all_annotations.extend(present(route_annotations(desired, route)));
     let spec = ServiceSpec {
         type_: Some(kind.to_string()),
         publish_not_ready_addresses: Some(publish_all),
         selector: Some(selector(desired, target, route)),
-        ports: Some(ports.map(|(name, port)| service_port(name, port)).collect()),
+        ports: Some(ports(target, kind, route)),
         load_balancer_source_ranges: load_balanced.map(|external| external.source_ranges.clone()),
         load_balancer_class: load_balanced.and_then(|external| external.load_balancer_class.clone()),
         ..Default::default()
@@ -148,41 +150,63 @@ pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -
     // A patch that leaves the Service without a specific Pod to select omits `resourceVersion`, because it
     // records no state and must not conflict with another patch in the same reconciliation.
     let unsets_selected_pod = target.selected_place(route).is_none();
-    json!({
+    let mut patch = json!({
         "metadata": {
             "resourceVersion": s.kubernetes.service_version(target).filter(|_| !unsets_selected_pod),
             "annotations": route_annotations(&s.desired, route),
         },
         "spec": {
-            "selector": selector(&s.desired, target, route),
+            "selector": pod_labels(target, route),
             "publishNotReadyAddresses": publishes_unready(&s.desired.key.name, &s.kubernetes, target, route),
         },
-    })
+    });
+    // The patch replaces the whole list, including ports that other tools have added, so it is only sent if necessary.
+    let previous = s.kubernetes.service(target).and_then(|service| service.route.as_ref());
+    if is_closed(target, route) || is_closed(target, previous) {
+        patch["spec"]["ports"] = json!(ports(target, ServiceKind::ClusterIp, route));
+    }
+    patch
 }
 
-fn service_port(name: &str, port: u16) -> ServicePort {
-    let target =
-        if name == PORT_NAME { IntOrString::String(name.to_owned()) } else { IntOrString::Int(port.into()) };
-    ServicePort {
+fn is_closed(target: ServiceTarget, route: Option<&Route>) -> bool {
+    target == ServiceTarget::Primary && route.is_none()
+}
+
+/// Closing a Service only changes a target port, so that kube-proxy needs a single update. Network policies admit
+/// clients to that port, and nodes only listen on it while TLS is being enabled or disabled.
+fn ports(target: ServiceTarget, kind: ServiceKind, route: Option<&Route>) -> Vec<ServicePort> {
+    let is_routed = route.is_some() || target == ServiceTarget::Primary;
+    let ports = PORTS.into_iter().take(if is_routed && !kind.is_external() { PORTS.len() } else { 1 });
+    let service_port = |(name, port): (&str, u16)| ServicePort {
         name: Some(name.to_owned()),
         port: i32::from(port),
         protocol: Some("TCP".to_owned()),
-        target_port: Some(target),
+        target_port: Some(if name == PORT_NAME && !is_closed(target, route) {
+            IntOrString::String(name.to_owned())
+        } else {
+            IntOrString::Int(SEPARATE_TLS_PORT.into())
+        }),
         ..Default::default()
-    }
+    };
+    ports.map(service_port).collect()
 }
 
 fn selector(desired: &Desired, target: ServiceTarget, route: Option<&Route>) -> BTreeMap<String, String> {
     let mut selector = labels::member_selector(&desired.key);
-    if let Some((shard, index)) = target.selected_place(route) {
-        selector.insert(SHARD_INDEX.to_owned(), shard.to_string());
-        selector.insert(NODE_INDEX.to_owned(), index.to_string());
-    } else if target == ServiceTarget::Primary {
-        // No Pod has the index "none", so a primary Service without a route selects nothing.
-        selector.insert(SHARD_INDEX.to_owned(), "0".to_owned());
-        selector.insert(NODE_INDEX.to_owned(), "none".to_owned());
-    }
+    selector.extend(present(pod_labels(target, route)));
     selector
+}
+
+/// Returns the labels that narrow a Service's selector from all members to one Pod. `None` means that the label must
+/// be removed.
+fn pod_labels(target: ServiceTarget, route: Option<&Route>) -> BTreeMap<&'static str, Option<String>> {
+    let (shard, index) =
+        target.selected_place(route).map(|(shard, index)| (shard.to_string(), index.to_string())).unzip();
+    [(SHARD_INDEX, shard), (NODE_INDEX, index)].into()
+}
+
+fn present(entries: BTreeMap<&str, Option<String>>) -> impl Iterator<Item = (String, String)> {
+    entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)))
 }
 
 /// Returns the annotations that record a route. `None` means that the annotation must be removed.
@@ -339,6 +363,24 @@ mod tests {
             !observed_service(&desired, MEMBER, &live, &KubernetesState::default()).is_current,
             "a manually edited selector should count as drift"
         );
+    }
+
+    #[test]
+    fn closed_primary_service_keeps_its_endpoints_and_ports() {
+        let (desired, route) = (Desired::default(), Route { to: (Shard(0), 1), holder: None });
+        let build = |route| {
+            let service =
+                build_node_service(&desired, ServiceTarget::Primary, (ServiceKind::ClusterIp, route), false);
+            service.spec.unwrap()
+        };
+        let closed = build(None);
+        assert_eq!(closed.selector, Some(labels::member_selector(&desired.key)));
+        let mut ports = build(Some(&route)).ports.unwrap();
+        assert_eq!(
+            ports[0].target_port.replace(IntOrString::Int(6380)),
+            Some(IntOrString::String("client".into()))
+        );
+        assert_eq!(closed.ports, Some(ports));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Simulates a standalone (non-cluster) client whose kube-proxy may lag, and the probes with which the
 //! operator tests Service addresses and DNS names.
 
+use std::time::Duration;
+
 use rand::RngExt as _;
 use valkey_cluster_operator::model::addresses::activity::ClientSample;
 use valkey_cluster_operator::model::addresses::external::ServiceTarget;
@@ -10,6 +12,7 @@ use valkey_cluster_operator::model::{NodeId, Snapshot};
 use valkey_cluster_operator::plan::analysis::addresses::probes::select_probes;
 use valkey_cluster_operator::view::ClusterView;
 
+use crate::sim::TICK_MS;
 use crate::sim::valkey::Node;
 use crate::sim::world::World;
 
@@ -47,11 +50,15 @@ impl World {
         self.services.client.node.take_if(|node| node == on);
     }
 
-    /// Prepares a planned failover: removes the primary Service's route and locks clients out of the old
-    /// primary. Randomly fails afterwards, to simulate an interruption.
+    /// Prepares a planned failover: closes the primary Service, waits for the client's kube-proxy unless it is
+    /// late, and locks clients out of the old primary. Randomly fails afterwards, to simulate an interruption.
     pub(crate) fn lock_out_clients(&mut self, from: &NodeId, snapshot: &Snapshot) -> Result<(), String> {
-        if self.outage_caches().is_none() {
-            let _ = self.route_service(ServiceTarget::Primary, None, snapshot);
+        let is_closed = self.outage_caches().is_none()
+            && self.route_service(ServiceTarget::Primary, None, snapshot).is_ok();
+        let client = &mut self.services.client;
+        let lag = Duration::from_millis((client.lag * TICK_MS).unsigned_abs());
+        if is_closed && lag <= snapshot.desired.access.closing_time() {
+            (client.route, client.synced_at) = (None, self.now);
         }
         // This marker ACL user records that logins as the default user are refused.
         self.valkey.get_mut(from).users.insert(marker_name("default"), "off".to_owned());
