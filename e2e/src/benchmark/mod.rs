@@ -3,6 +3,7 @@
 
 mod addresses;
 mod changes;
+mod client_libraries;
 mod failures;
 mod fleet;
 mod fork_writes;
@@ -49,6 +50,9 @@ const MEASUREMENTS: &[Measurement] = &[
     // Changes
     addresses::MEASUREMENT,
     job_queues::MEASUREMENT,
+    client_libraries::JAVA,
+    client_libraries::NODE,
+    client_libraries::PYTHON_AND_GO,
     changes::MEASUREMENT,
     upgrades::EMPTY,
     upgrades::WITH_DATA,

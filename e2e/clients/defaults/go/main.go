@@ -15,8 +15,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-func connect() *redis.ClusterClient {
-	options := &redis.ClusterOptions{
+func connect() redis.UniversalClient {
+	options := &redis.UniversalOptions{
 		Addrs:    []string{os.Getenv("HOST") + ":6379"},
 		Username: os.Getenv("VALKEY_USER"),
 		Password: os.Getenv("VALKEY_PASSWORD"),
@@ -24,7 +24,10 @@ func connect() *redis.ClusterClient {
 	if os.Getenv("TUNED") != "" {
 		options.Dialer = (&net.Dialer{Timeout: 5 * time.Second, Control: giveUpEarly}).DialContext
 	}
-	return redis.NewClusterClient(options)
+	if os.Getenv("STANDALONE") != "" {
+		return redis.NewClient(options.Simple())
+	}
+	return redis.NewClusterClient(options.Cluster())
 }
 
 // giveUpEarly makes a connection close if its packets go unacknowledged for 5 s.
@@ -47,14 +50,14 @@ func clearCache(client *redis.ClusterClient, name string) error {
 	})
 }
 
-func execute(client *redis.ClusterClient, words []string) string {
+func execute(client redis.UniversalClient, words []string) string {
 	var value string
 	var err error
 	switch words[0] {
 	case "set":
 		err = client.Set(context.Background(), words[1], words[2], 0).Err()
 	case "clear":
-		err = clearCache(client, words[1])
+		err = clearCache(client.(*redis.ClusterClient), words[1])
 	default:
 		value, err = client.Get(context.Background(), words[1]).Result()
 	}
@@ -70,7 +73,7 @@ func main() {
 			fmt.Println("message")
 		}
 	}()
-	clients := map[string]*redis.ClusterClient{"busy": connect(), "idle": connect()}
+	clients := map[string]redis.UniversalClient{"busy": connect(), "idle": connect()}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		words := strings.Fields(input.Text())
 		go func() { fmt.Println(words[0], execute(clients[words[1]], words[2:])) }()

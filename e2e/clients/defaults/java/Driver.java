@@ -15,6 +15,7 @@ final class Driver {
     static final String USER = System.getenv("VALKEY_USER");
     static final String PASSWORD = System.getenv("VALKEY_PASSWORD");
     static final String CHANNEL = System.getenv("CHANNEL");
+    static final boolean IS_STANDALONE = System.getenv("STANDALONE") != null;
     static final boolean IS_TUNED = System.getenv("TUNED") != null;
 
     record Client(BiConsumer<String, String> set, UnaryOperator<String> get, Consumer<String> clear) {}

@@ -43,7 +43,12 @@ public class RedissonClient {
 
     private static org.redisson.api.RedissonClient connect() {
         Config config = new Config().setUsername(Driver.USER).setPassword(Driver.PASSWORD);
-        config.useClusterServers().addNodeAddress("redis://" + Driver.HOST + ":6379");
+        String address = "redis://" + Driver.HOST + ":6379";
+        if (Driver.IS_STANDALONE) {
+            config.useSingleServer().setAddress(address);
+            return Redisson.create(config);
+        }
+        config.useClusterServers().addNodeAddress(address);
         if (Driver.IS_TUNED) {
             config.useClusterServers().setScanInterval(1000);
         }

@@ -40,6 +40,7 @@ public class SpringBootClient {
 
     private static ApplicationContext start() {
         String profile = Driver.IS_TUNED ? "tuned" : "default";
-        return new SpringApplicationBuilder(SpringBootClient.class).profiles(profile).run();
+        String settings = "--spring.config.name=" + (Driver.IS_STANDALONE ? "standalone" : "application");
+        return new SpringApplicationBuilder(SpringBootClient.class).profiles(profile).run(settings);
     }
 }

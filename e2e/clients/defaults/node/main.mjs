@@ -3,32 +3,36 @@
 import { createInterface } from "node:readline";
 
 const { HOST: host, CHANNEL: channel, VALKEY_USER: username, VALKEY_PASSWORD: password, TUNED: isTuned } = process.env;
+const isStandalone = "STANDALONE" in process.env;
 const port = 6379;
 const onMessage = () => console.log("message");
 
 // Client factories by library. Passing a listener creates a subscriber.
 const libraries = {
   async ioredis(listener) {
-    const { Cluster } = await import("ioredis");
+    const { Cluster, Redis } = await import("ioredis");
     const timeouts = { socketTimeout: 3000, connectTimeout: 2000, keepAlive: 3000 };
-    const client = new Cluster([{ host, port }], { redisOptions: { username, password, ...(isTuned && timeouts) } });
+    const redisOptions = { username, password, ...(isTuned && timeouts) };
+    const client = isStandalone ? new Redis(port, host, redisOptions) : new Cluster([{ host, port }], { redisOptions });
     client.on("error", console.error);
     if (listener) await client.on("message", listener).subscribe(channel);
     return client;
   },
   async "node-redis"(listener) {
-    const { createCluster } = await import("redis");
+    const { createClient, createCluster } = await import("redis");
     const timeouts = { pingInterval: 1000, socket: { socketTimeout: 3000, reconnectStrategy: 200 } };
     const defaults = { username, password, ...(isTuned && timeouts) };
-    const client = createCluster({ rootNodes: [{ socket: { host, port } }], defaults });
+    const client = isStandalone
+      ? createClient({ ...defaults, socket: { ...defaults.socket, host, port } })
+      : createCluster({ rootNodes: [{ socket: { host, port } }], defaults });
     await client.on("error", console.error).connect();
     if (listener) await client.subscribe(channel, listener);
     return client;
   },
   async glide(listener) {
-    const { GlideClusterClient, GlideClusterClientConfiguration } = await import("@valkey/valkey-glide");
+    const { GlideClient, GlideClusterClient, GlideClusterClientConfiguration } = await import("@valkey/valkey-glide");
     const channelsAndPatterns = { [GlideClusterClientConfiguration.PubSubChannelModes.Exact]: new Set([channel]) };
-    return GlideClusterClient.createClient({
+    return (isStandalone ? GlideClient : GlideClusterClient).createClient({
       addresses: [{ host, port }],
       credentials: { username, password },
       ...(isTuned && { periodicChecks: { duration_in_sec: 1 } }),

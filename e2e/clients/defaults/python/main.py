@@ -6,11 +6,14 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from redis import RedisCluster
+from redis import Redis, RedisCluster
+
+type Client = Redis | RedisCluster
 
 
-def connect() -> RedisCluster:
-    return RedisCluster(
+def connect() -> Client:
+    client = Redis if "STANDALONE" in os.environ else RedisCluster
+    return client(
         host=os.environ["HOST"],
         username=os.environ["VALKEY_USER"],
         password=os.environ["VALKEY_PASSWORD"],
@@ -21,7 +24,7 @@ def say(line: str) -> None:
     os.write(sys.stdout.fileno(), line.replace("\n", " ").encode() + b"\n")
 
 
-def listen(client: RedisCluster) -> None:
+def listen(client: Client) -> None:
     """Resumes listening after each error, which redis-py leaves to the application."""
     subscription = client.pubsub(ignore_subscribe_messages=True)
     subscription.subscribe(os.environ["CHANNEL"])
@@ -34,7 +37,7 @@ def listen(client: RedisCluster) -> None:
             time.sleep(0.1)
 
 
-def execute(client: RedisCluster, request: str, command: str, key: str, value: str = "") -> None:
+def execute(client: Client, request: str, command: str, key: str, value: str = "") -> None:
     try:
         if command == "set":
             client.set(key, value)

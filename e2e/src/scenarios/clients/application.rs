@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
 use ledger::resp::{Access, Connection, SLOTS, tag_for};
-use sandbox::Sandbox;
 use tokio::io::{AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::oneshot;
@@ -20,7 +19,8 @@ use tokio::task::JoinSet;
 use valkey_cluster_operator::util::mutex::lock;
 
 use super::changes::CLIENT_WORKER;
-use super::topology::announced_hosts;
+use super::topology::{announced_hosts, service_address};
+use crate::harness::context::TestContext;
 use crate::harness::fault_guard::parse_worker;
 use crate::harness::load::client_library::{Library, Process};
 use crate::harness::load::pipelines::{Command, Pipelines};
@@ -31,8 +31,6 @@ use crate::harness::wait::eventually;
 /// The number of concurrent write loops (lanes). Each has its own slot, spread evenly over the slot
 /// range.
 const LANES: u16 = 8;
-/// The time between two writes to a key.
-const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a program to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_mins(3);
 /// Timeout for a write or deletion to become visible on a busy machine.
@@ -46,9 +44,18 @@ const READ_ONLY_TEXT: &str = "constant";
 /// A value or an error message.
 type Reply = Result<String, String>;
 
+/// How applications use a cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Usage {
+    /// Whether they use a client for a single server, with the primary Service and `clientMode: Standalone`.
+    pub(crate) is_standalone: bool,
+    /// The time between two writes to a key.
+    pub(crate) interval: Duration,
+}
+
 /// The impact of a change on an application.
 #[derive(Default)]
-pub(super) struct Impact {
+pub(crate) struct Impact {
     /// The busy client's longest gap between successful write-and-read cycles on one slot.
     pub(super) busy: Duration,
     /// How long the idle client took to write to every key after the change.
@@ -64,7 +71,7 @@ pub(super) struct Impact {
 }
 
 impl Impact {
-    pub(super) fn longest_gap(&self) -> Duration {
+    pub(crate) fn longest_gap(&self) -> Duration {
         self.busy.max(self.idle).max(self.subscriber)
     }
 }
@@ -73,7 +80,7 @@ impl fmt::Display for Impact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [busy, idle, subscriber] = [self.busy, self.idle, self.subscriber].map(|gap| gap.as_secs_f64());
         let errors: u64 = self.errors.values().sum();
-        write!(f, "busy {busy:.1} s, idle {idle:.1} s, subscriber {subscriber:.1} s, {errors} errors")?;
+        write!(f, "busy {busy:.2} s, idle {idle:.2} s, subscriber {subscriber:.2} s, {errors} errors")?;
         match self.errors.iter().max_by_key(|(_, count)| **count) {
             Some((error, _)) => write!(f, ", most often {error:.160}"),
             None => Ok(()),
@@ -98,6 +105,8 @@ struct State {
 struct Pipes {
     input: tokio::sync::Mutex<ChildStdin>,
     state: Mutex<State>,
+    /// The time between two writes to a key.
+    interval: Duration,
 }
 
 /// A running program, killed on drop.
@@ -115,13 +124,16 @@ impl Application {
     /// Starts the program with only the Service name and credentials, and waits until its three clients
     /// work.
     pub(super) async fn start(
-        sandbox: &Sandbox,
+        context: &TestContext,
         (library, program): (&Library, &Path),
         is_tuned: bool,
-        cluster: &Cluster,
+        (cluster, Usage { is_standalone, interval }): (&Cluster, Usage),
     ) -> Result<Self> {
+        let sandbox = context.require_sandbox("runs applications in a worker's network")?;
+        let service = format!("valkey-{}{}", cluster.name, if is_standalone { "-primary" } else { "" });
         let mut shell = sandbox.command_in_worker(parse_worker(CLIENT_WORKER)?, "sh")?;
-        shell.env("HOST", format!("valkey-{}.{}.svc.cluster.local", cluster.name, cluster.namespace));
+        shell.env("HOST", format!("{service}.{}.svc.cluster.local", cluster.namespace));
+        shell.env_remove("STANDALONE").envs(is_standalone.then_some(("STANDALONE", "yes")));
         let channel = format!("news-{:08x}", rand::random::<u32>());
         shell.env("CHANNEL", &channel);
         shell.env("VALKEY_USER", cluster.login.user.as_deref().unwrap_or_default());
@@ -129,16 +141,24 @@ impl Application {
         shell.env_remove("TUNED").envs(is_tuned.then_some(("TUNED", "yes")));
         let log = sandbox.instance().path(format!("client-{}.log", library.name));
         let Process { child, input, output } = library.spawn(shell, program, &log)?;
-        let pipes = Arc::new(Pipes { input: input.into(), state: Mutex::default() });
+        let pipes = Arc::new(Pipes { input: input.into(), state: Mutex::default(), interval });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&pipes).read(output));
         for lane in 0..LANES {
             tasks.spawn(Arc::clone(&pipes).keep_busy(lane));
         }
-        for host in announced_hosts(cluster).await? {
-            let address = SocketAddr::new(host.parse()?, CLIENT_PORT);
-            tasks.spawn(publish(cluster.client_access(), address, channel.clone()));
-            tokio::time::sleep(WRITE_INTERVAL / 2).await;
+        // With `Standalone`, a publisher at a demoted primary's own address would keep it from readmitting clients.
+        let addresses = if is_standalone {
+            vec![service_address(context, cluster, &service).await?]
+        } else {
+            let hosts = announced_hosts(cluster).await?;
+            hosts.iter().map(|host| Ok(SocketAddr::new(host.parse()?, CLIENT_PORT))).collect::<Result<_>>()?
+        };
+        // The publishers take turns.
+        let round = interval / 2 * u32::try_from(addresses.len())?;
+        for address in addresses {
+            tasks.spawn(publish(cluster.client_access(), address, channel.clone(), round));
+            tokio::time::sleep(interval / 2).await;
         }
         let application = Self { is_tuned, channel, pipes, _tasks: tasks, _process: child };
         let startup_impact = application.take_impact(START_TIMEOUT).await;
@@ -223,16 +243,16 @@ pub(super) async fn write_read_only_keys(cluster: &Cluster) -> Result<()> {
     pipelines.wait_for_replicas(1).await.context("write the constant keys")
 }
 
-/// Keeps publishing through one address. Every address has a publisher, so any gap between messages is
-/// caused by the subscriber.
-async fn publish(access: Access, address: SocketAddr, channel: String) {
+/// Keeps publishing through one address. Every address that applications use has a publisher, so any gap between
+/// messages is caused by the subscriber, unless no address works.
+async fn publish(access: Access, address: SocketAddr, channel: String, interval: Duration) {
     loop {
-        let connection = Connection::open(&access, address, PUBLISH_TIMEOUT).await;
-        tokio::time::sleep(WRITE_INTERVAL).await;
-        let Ok(mut node) = connection else { continue };
-        while node.call(&["PUBLISH", &channel, "hello"], PUBLISH_TIMEOUT).await.is_ok() {
-            tokio::time::sleep(WRITE_INTERVAL * 3).await;
+        if let Ok(mut node) = Connection::open(&access, address, PUBLISH_TIMEOUT).await {
+            while node.call(&["PUBLISH", &channel, "hello"], PUBLISH_TIMEOUT).await.is_ok() {
+                tokio::time::sleep(interval).await;
+            }
         }
+        tokio::time::sleep(interval).await;
     }
 }
 
@@ -277,7 +297,7 @@ impl Pipes {
 
     async fn write_until_acknowledged(&self, client: &str, lane: u16) {
         while self.call(format!("{client} set {} 1", key(client, lane))).await.is_none() {
-            tokio::time::sleep(WRITE_INTERVAL).await;
+            tokio::time::sleep(self.interval).await;
         }
     }
 
@@ -290,7 +310,7 @@ impl Pipes {
                 state.impact.busy = state.impact.busy.max(gap);
                 state.impact.wrong_values.extend((value != READ_ONLY_TEXT).then_some(value));
             }
-            tokio::time::sleep(WRITE_INTERVAL).await;
+            tokio::time::sleep(self.interval).await;
         }
     }
 

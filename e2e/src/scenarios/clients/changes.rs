@@ -39,7 +39,7 @@ pub(crate) enum Change {
 
 impl Change {
     /// The changes that cluster-mode clients are tested with.
-    pub(super) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Restart,
         Self::Drain,
         Self::DeletedPrimary,

@@ -9,7 +9,7 @@ use crate::harness::load::client_library::{
 /// The libraries, each with the changes that it cannot survive on default settings, whatever the server
 /// does. For those changes, its program uses the settings that the manual recommends. CI runs the first two
 /// libraries.
-pub(super) const LIBRARIES: [(&Library, &[Change]); 9] = [
+pub(crate) const LIBRARIES: [(&Library, &[Change]); 9] = [
     (&SPRING_BOOT_3, &[Change::LostWorker, Change::ScaleOut]),
     (&REDIS_PY, &[]),
     (&SPRING_BOOT_4, &[Change::LostWorker]),
@@ -28,7 +28,7 @@ const SPRING_BOOT_3: Library = Library {
     language: JAVA,
     build: maven!("spring-boot-3"),
     run: java!("SpringBootClient"),
-    files: files!("defaults/java": "pom.xml" "Driver.java" "SpringBootClient.java" "application.properties" "application-tuned.properties"),
+    files: files!("defaults/java": "pom.xml" "Driver.java" "SpringBootClient.java" "application.properties" "application-tuned.properties" "standalone.properties"),
 };
 const SPRING_BOOT_4: Library = Library {
     name: "spring-boot-4",
@@ -39,7 +39,7 @@ const SPRING_BOOT_4: Library = Library {
         maven!("spring-boot-4")
     ),
     run: java!("SpringBootClient"),
-    files: files!("defaults/java": "pom.xml" "Driver.java" "SpringBootClient.java" "application.properties" "application-tuned.properties"),
+    files: files!("defaults/java": "pom.xml" "Driver.java" "SpringBootClient.java" "application.properties" "application-tuned.properties" "standalone.properties"),
 };
 const JEDIS: Library = Library {
     name: "jedis",
