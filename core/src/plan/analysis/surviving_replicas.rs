@@ -22,6 +22,7 @@ pub(crate) struct Candidate<'v, 'a> {
     /// Whether the replica is not known to differ from the primary.
     is_trusted: bool,
     has_reliable_worker: bool,
+    primaries_on_worker: usize,
 }
 
 impl Candidate<'_, '_> {
@@ -71,6 +72,7 @@ pub(crate) fn surviving_replicas<'v, 'a>(
             last_synced_offset,
             is_trusted: !is_distrusted(v, member),
             has_reliable_worker: !v.snapshot.has_unreliable_worker(member.pod),
+            primaries_on_worker: member.pod.worker.as_ref().map_or(0, |worker| v.primaries_on(worker)),
         });
     }
     candidates
@@ -93,6 +95,8 @@ struct PromotionRank {
     /// The replica is not retired.
     is_electable: bool,
     has_reliable_worker: bool,
+    /// Fewer primaries on the replica's worker may save a planned failover afterwards.
+    fewest_primaries: Reverse<usize>,
     lowest_index: Reverse<u16>,
 }
 
@@ -108,6 +112,7 @@ pub(crate) fn candidate_with_most_data<'c, 'v, 'a>(
         is_staying: candidate.member.is_staying(),
         is_electable: !candidate.node.is_retiring(),
         has_reliable_worker: candidate.has_reliable_worker,
+        fewest_primaries: Reverse(candidate.primaries_on_worker),
         lowest_index: Reverse(candidate.member.pod.index),
     })
 }

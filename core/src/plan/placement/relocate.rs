@@ -155,13 +155,16 @@ impl SpreadImprovement {
 struct Relocation {
     gain: SpreadImprovement,
     moves_primary: bool,
+    /// How many fewer primaries the new worker has than the worker of the shard's primary. If it has too few, one
+    /// failover to the relocated member evens them out, instead of a chain through other shards.
+    primaries_gain: i64,
     misplaced: MisplacedMember,
 }
 
 impl Relocation {
     /// Returns this relocation's rank. Separating a shard's copies justifies a planned failover, but evening
     /// out Pod counts does not if a replica could move instead.
-    fn rank(&self) -> (bool, i64, i64, bool, i64, i64) {
+    fn rank(&self) -> (bool, i64, i64, bool, i64, i64, i64) {
         let gain = &self.gain;
         (
             gain.in_wrong_zone,
@@ -170,6 +173,7 @@ impl Relocation {
             !self.moves_primary,
             gain.members_on_worker,
             gain.members_in_zone,
+            self.primaries_gain,
         )
     }
 }
@@ -202,10 +206,18 @@ fn relocation_of(
     if v.snapshot.unreliable_until(&to).is_some() && !gain.improves_shard_spread() {
         return None;
     }
+    let primary_worker = v.primary(shard).and_then(|(primary, _)| primary.pod.worker.as_ref());
+    let primaries_gain =
+        reduction(primary_worker.map_or(0, |worker| v.primaries_on(worker)), v.primaries_on(&to));
     let misplaced = MisplacedMember { uid: m.pod.uid.clone(), to };
     // Only replicas have a replication link.
     let moves_primary = m.link().is_none();
-    (gain > SpreadImprovement::default()).then_some(Relocation { gain, moves_primary, misplaced })
+    (gain > SpreadImprovement::default()).then_some(Relocation {
+        gain,
+        moves_primary,
+        primaries_gain,
+        misplaced,
+    })
 }
 
 /// Whether the worker has been Ready for a while. After a partition, a kubelet reports Ready before its
@@ -227,7 +239,6 @@ fn spread_improvement(
     let pinned = pinned_zone(v, occupancy, shard);
     let before = colocation_counts(v, occupancy, shard, occupancy.worker_index_of(&current_worker.name));
     let after = colocation_counts(v, occupancy, shard, occupancy.worker_index_of(to));
-    let reduction = |a: usize, b: usize| i64::try_from(a).unwrap_or(0) - i64::try_from(b).unwrap_or(0);
     SpreadImprovement {
         in_wrong_zone: pinned.is_some() && current_worker.zone != pinned,
         shard_on_worker: reduction(before.shard_on_worker, after.shard_on_worker),
@@ -235,4 +246,8 @@ fn spread_improvement(
         members_on_worker: reduction(before.members_on_worker, after.members_on_worker),
         members_in_zone: reduction(before.members_in_zone, after.members_in_zone),
     }
+}
+
+fn reduction(before: usize, after: usize) -> i64 {
+    i64::try_from(before).unwrap_or(0) - i64::try_from(after).unwrap_or(0)
 }
