@@ -41,6 +41,7 @@ const METADATA_KEYS: &[&str] = &[
     labels::NODE_INDEX,
     labels::ROLE,
     labels::ANTI_AFFINITY,
+    labels::DEPARTED,
     labels::TRANSFER_OF,
     labels::TASK,
     labels::FOLLOW,

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::ids::{PodUid, Zone};
+use super::ids::{PodRef, PodUid, Zone};
 
 /// Placement constraints of one Pod, in addition to those of the spec.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct PlacementConstraints {
-    /// Whether the Pod replaces a member that is still running. If so, it is exempt from the shard's
+    /// Whether the Pod replaces a member that the scheduler still sees. If so, it is exempt from the shard's
     /// anti-affinity until it is scheduled.
     pub skips_anti_affinity: bool,
     /// Zones that already have their share of the shard's copies.
@@ -17,6 +17,9 @@ pub struct PlacementConstraints {
     pub zone: Option<Zone>,
     /// The member that the Pod replaces, if the Pod is created only to relocate that member to another worker.
     pub replaces: Option<PodUid>,
+    /// The shard's Pods on the chosen worker that have exited or are terminating. They get a label that stops them
+    /// from repelling this Pod.
+    pub departed: Vec<PodRef>,
     /// Whether the Pod is prestarted on spare capacity.
     pub prestarted: bool,
 }
@@ -32,6 +35,9 @@ impl fmt::Display for PlacementConstraints {
         }
         if self.prestarted {
             write!(f, " prestarted")?;
+        }
+        for pod in &self.departed {
+            write!(f, " despite {}", pod.name)?;
         }
         for zone in &self.excluded_zones {
             write!(f, " not-in {zone}")?;

@@ -29,6 +29,8 @@ pub const PRIMARY: &str = RoleLabel::Primary.as_str();
 /// Label: the Pod counts towards its shard's anti-affinity and spread constraints. Only set if
 /// spreading is `Required`.
 pub const ANTI_AFFINITY: &str = "valkey.io/apart";
+/// Label: the Pod has exited or is terminating, and a new Pod of its shard may use its worker.
+pub const DEPARTED: &str = "valkey.io/departed";
 /// Backup or restore Pod label: the cluster's UID. These Pods have neither [`CLUSTER`] nor
 /// [`CLUSTER_UID`], which Services and disruption budgets use to select members.
 pub const TRANSFER_OF: &str = "valkey.io/transfer-of";

@@ -11,8 +11,8 @@ use serde_json::Value;
 use testkit::golden;
 use valkey_cluster_core::model::addresses::external::{External, ExternalMode, ServiceKind, ServiceTarget};
 use valkey_cluster_core::model::{
-    ClientAuth, ClusterKey, Desired, EffectiveSpec, Exporter, Metadata, PlacementConstraints, Scheduling,
-    Shard, Spread, SpreadMode, Template, TlsSettings,
+    ClientAuth, ClusterKey, Desired, EffectiveSpec, Exporter, Metadata, PlacementConstraints, PodRef,
+    Scheduling, Shard, Spread, SpreadMode, Template, TlsSettings,
 };
 use valkey_cluster_core::resources::addresses::services::build_node_service;
 use valkey_cluster_core::resources::{self, Credentials, PodIds, PodPlan, labels};
@@ -430,6 +430,37 @@ fn required_spread_uses_hard_constraints() {
         has_label(&plan()) && !has_label(&replacement),
         "only a replacement should start without the anti-affinity label"
     );
+}
+
+#[test]
+fn departed_pods_do_not_repel_replacement() {
+    let desired = minimal();
+    let affinity = |plan: &PodPlan| {
+        resources::build_pod(&desired, &resources::pod_revision(&desired), plan)
+            .spec
+            .unwrap()
+            .affinity
+            .unwrap()
+    };
+    let departed =
+        vec![PodRef { name: labels::pod_name("c", Shard(2), 0), uid: "u0".into(), shard: Shard(2) }];
+    let replacement = PodPlan {
+        constraints: PlacementConstraints { departed, ..PlacementConstraints::default() },
+        ..plan()
+    };
+    let rendered = affinity(&replacement);
+    let mut expected =
+        rendered.pod_anti_affinity.unwrap().preferred_during_scheduling_ignored_during_execution;
+    for term in expected.iter_mut().flatten() {
+        // The departed Pod's own terms repel the replacement, too.
+        term.weight *= 2;
+        let selector = term.pod_affinity_term.label_selector.as_mut().unwrap();
+        selector.match_labels.as_mut().unwrap().insert(labels::DEPARTED.to_owned(), "true".to_owned());
+    }
+    assert_eq!(rendered.pod_affinity.unwrap().preferred_during_scheduling_ignored_during_execution, expected);
+    assert_eq!(affinity(&plan()).pod_affinity, None);
+    let for_karpenter = PodPlan { worker_hostname: None, ..replacement };
+    assert_eq!(affinity(&for_karpenter).pod_affinity, None, "Karpenter would try to enforce the preference");
 }
 
 #[test]

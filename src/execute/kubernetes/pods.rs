@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use crate::execute::Executor;
 use crate::kubernetes::watch::triggers::owning_cluster;
 use crate::model::step::DeletionPrecondition;
-use crate::model::{Outcome, Phase, PodName, PodUid};
+use crate::model::{Outcome, Phase, PodName, PodRef, PodUid};
 use crate::observe::kubernetes as read;
 use crate::observe::pod_identity::altered_labels;
 use crate::resources::pod::sidecars;
-use crate::resources::{self, PodPlan};
+use crate::resources::{self, PodPlan, labels};
 use crate::util::mutex::lock;
 
 impl Executor<'_> {
@@ -29,6 +29,9 @@ impl Executor<'_> {
         {
             desired = sidecars::with_built_in_exporter(desired, image);
         }
+        for departed in &plan.constraints.departed {
+            self.label_as_departed(departed).await;
+        }
         let pod = resources::build_pod(&desired, self.snapshot.revision_of(plan.shard), &plan);
         match self.api::<Pod>().create(&PostParams::default(), &pod).await {
             Ok(_) => {
@@ -41,6 +44,17 @@ impl Executor<'_> {
                 Ok(Outcome::Stale("the namespace is being deleted".to_owned()))
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// Stops a Pod from repelling its replacement. A failure only affects where that runs, so it must not hold up
+    /// the repair.
+    async fn label_as_departed(&self, pod: &PodRef) {
+        let labels = json!({ labels::DEPARTED: "true", labels::ANTI_AFFINITY: null });
+        if let Err(error) =
+            self.merge_pod_metadata(&pod.name, json!({ "uid": pod.uid, "labels": labels })).await
+        {
+            tracing::warn!(pod = %pod.name, %error, "failed to label a departed Pod");
         }
     }
 

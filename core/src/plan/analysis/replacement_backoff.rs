@@ -113,8 +113,11 @@ pub(crate) fn first_failing_shard(v: &ClusterView<'_>) -> Option<Shard> {
     v.all_members().find(|m| !m.pod.terminating && failures_in_a_row(v, m) > 0).map(|m| m.pod.shard)
 }
 
-/// Whether the Pod was `OOMKilled` or evicted. Another worker may have more memory.
-pub(crate) fn was_oom_killed_or_evicted(m: &Member<'_>) -> bool {
+/// Whether the next Pod should try another worker: this one was `OOMKilled` or evicted, or is not the first in a row
+/// to fail.
+pub(crate) fn may_fare_better_elsewhere(v: &ClusterView<'_>, m: &Member<'_>) -> bool {
     let has_exited = matches!(m.pod.phase, Phase::Finished { .. });
-    has_exited && m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"))
+    let was_killed =
+        m.pod.problem.as_ref().is_some_and(|t| matches!(t.reason.as_str(), "OOMKilled" | "Evicted"));
+    (has_exited && was_killed) || failures_in_a_row(v, m) > 1
 }

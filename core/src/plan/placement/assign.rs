@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 use super::occupancy::{Occupancy, actual_or_requested_worker};
 use super::unschedulable::{no_worker_problem, violated_constraints};
-use crate::model::{ApiStep, Blocked, PlacementConstraints, Plan, Reason, Shard, SpreadMode, Step};
-use crate::plan::placement::choice::{best_worker, placement_constraints};
+use crate::model::{ApiStep, Blocked, PlacementConstraints, Plan, Pod, Reason, Shard, SpreadMode, Step};
+use crate::plan::placement::choice::{best_worker, departed_pods, placement_constraints};
 use crate::view::{ClusterView, Member};
 
 /// Sets the worker and constraints for every new Pod in the plan. Drops Pods that must wait for another
@@ -56,6 +56,11 @@ pub(crate) fn assign_workers(v: &ClusterView<'_>, plan: &mut Plan) {
             } else if worker.is_none() && proposal.why.is_planned_replacement() {
                 plan.blocked.push(no_worker_problem(v, *shard, constraints));
             }
+            constraints.departed = worker
+                .iter()
+                .flat_map(|worker| departed_pods(v, *shard, worker))
+                .map(Pod::reference)
+                .collect();
         }
         placed_steps.push(proposal);
     }

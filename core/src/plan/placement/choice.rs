@@ -2,11 +2,15 @@
 
 use crate::model::follower::Standing;
 use crate::model::{
-    Moment, Phase, PlacementConstraints, Reason, Shard, SpreadMode, Worker, WorkerName, Zone,
+    Moment, Phase, PlacementConstraints, Pod, Reason, Shard, SpreadMode, Worker, WorkerName, Zone,
 };
 use crate::plan::analysis::failover_candidates::failover_candidates;
 use crate::plan::placement::occupancy::Occupancy;
 use crate::view::{ClusterView, Member};
+
+/// How long the scheduler may still count a Pod after its server has exited, in milliseconds. The kubelet reports the
+/// Pod as failed only once it has stopped the rest of it.
+const POD_TEARDOWN_MS: i64 = 10_000;
 
 /// The score of a worker. Smaller is better, field by field.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,7 +25,7 @@ pub(crate) struct Score {
     outlasts_replica: bool,
     /// If the worker is unreliable, when it will be trusted again.
     unreliable_until: Option<Moment>,
-    /// Members recently `OOMKilled` or evicted on the worker.
+    /// Members that were recently `OOMKilled` or evicted on the worker, or that keep crashing there.
     recent_kills: usize,
     /// Copies of the same shard in the worker's zone.
     shard_in_zone: usize,
@@ -38,6 +42,9 @@ pub(crate) struct Score {
     members_on_worker: usize,
     /// Members of the cluster in the worker's zone.
     members_in_zone: usize,
+    /// Whether no Pod of the shard has just left the worker. Reusing such a worker restores the earlier layout, so at
+    /// most one failover evens out the primaries again.
+    changes_layout: bool,
     /// Round-robin distance from the most recently chosen worker, so that ties do not always go to the
     /// first worker.
     round_robin_distance: usize,
@@ -58,9 +65,12 @@ pub(crate) fn placement_constraints(
     let scheduling = &v.snapshot.desired.template.scheduling;
     let mut constraints =
         PlacementConstraints { zone: pinned_zone(v, occupancy, shard), ..PlacementConstraints::default() };
-    let is_alive = |m: &&Member<'_>| !matches!(m.pod.phase, Phase::Finished { .. });
+    let is_seen_by_scheduler = |m: &&Member<'_>| match m.pod.phase {
+        Phase::Finished { at, .. } => v.snapshot.now.since(at) < POD_TEARDOWN_MS,
+        Phase::Pending | Phase::Running => true,
+    };
     let stays = |m: &Member<'_>| m.is_staying() && v.replacement_reason(m).is_none();
-    let mut members = v.members(shard).iter().filter(is_alive);
+    let mut members = v.members(shard).iter().filter(is_seen_by_scheduler);
     constraints.skips_anti_affinity =
         scheduling.is_strict() && members.any(|m| !stays(m) || !m.pod.placement.has_anti_affinity_label);
     if constraints.skips_anti_affinity && scheduling.zone.shard == SpreadMode::Required {
@@ -187,8 +197,20 @@ pub(crate) fn score_worker(
         leaving_on_worker: occupancy.leaving_copies_on(shard, worker_index),
         members_on_worker: counts.members_on_worker,
         members_in_zone: counts.members_in_zone,
+        changes_layout: departed_pods(v, shard, &worker.name).next().is_none(),
         round_robin_distance: occupancy.round_robin_distance(worker_index),
     }
+}
+
+/// Returns the shard's Pods on this worker that have exited or are terminating.
+pub(crate) fn departed_pods<'v>(
+    v: &'v ClusterView<'_>,
+    shard: Shard,
+    worker: &'v WorkerName,
+) -> impl Iterator<Item = &'v Pod> {
+    let has_departed = |pod: &Pod| pod.terminating || matches!(pod.phase, Phase::Finished { .. });
+    let pods = v.members(shard).iter().map(|m| m.pod);
+    pods.filter(move |pod| has_departed(pod) && pod.worker.as_ref() == Some(worker))
 }
 
 /// Returns the shard's primary or, if it is stopping, its likely successor. A stopping primary without a

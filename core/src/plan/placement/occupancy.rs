@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::model::{Desired, Phase, Shard, Worker, WorkerName, Zone};
 use crate::plan::analysis::members;
-use crate::plan::analysis::replacement_backoff::was_oom_killed_or_evicted;
+use crate::plan::analysis::replacement_backoff::may_fare_better_elsewhere;
 use crate::view::{ClusterView, Member};
 
 /// With at most this many available workers, round-robin placement starts at the first worker for every
@@ -34,7 +34,7 @@ pub(crate) struct Occupancy<'a> {
     /// The subset of `leaving` whose Pods were deleted from healthy workers. Their replacements may reuse those
     /// workers: avoiding them would unbalance the spread and force a relocation later.
     deleted_in_place: Counts,
-    /// The number of members recently `OOMKilled` or evicted on each worker.
+    /// The number of members on each worker that were recently `OOMKilled` or evicted, or that keep crashing.
     kills_by_worker: Vec<usize>,
     /// The available worker that most recently received a member.
     last_chosen: Option<usize>,
@@ -148,7 +148,7 @@ impl<'a> Occupancy<'a> {
             last_chosen: None,
         };
         for worker in
-            v.all_members().filter(|m| was_oom_killed_or_evicted(m)).filter_map(|m| m.pod.worker.as_ref())
+            v.all_members().filter(|m| may_fare_better_elsewhere(v, m)).filter_map(|m| m.pod.worker.as_ref())
         {
             increment_at(&mut occupancy.kills_by_worker, occupancy.workers.index_or_insert(worker));
         }
@@ -243,7 +243,7 @@ impl<'a> Occupancy<'a> {
         self.leaving.of_shard(shard, worker) - self.deleted_in_place.of_shard(shard, worker)
     }
 
-    /// Counts the members recently `OOMKilled` or evicted on the worker.
+    /// Counts the members on the worker that were recently `OOMKilled` or evicted, or that keep crashing.
     pub(crate) fn killed_on(&self, worker: usize) -> usize {
         self.kills_by_worker.get(worker).copied().unwrap_or(0)
     }

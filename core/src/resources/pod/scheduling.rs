@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::plan::PodPlan;
 use crate::model::{Desired, Scheduling, SpreadMode};
-use crate::resources::labels::{ANTI_AFFINITY, CLUSTER_UID, shard_selector};
+use crate::resources::labels::{ANTI_AFFINITY, CLUSTER_UID, DEPARTED, shard_selector};
 
 /// A worker's hostname label.
 pub const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -27,8 +27,8 @@ pub const ZONE: &str = "topology.kubernetes.io/zone";
 pub const OS: &str = "kubernetes.io/os";
 /// The [`OS`] value that member images require.
 pub const LINUX: &str = "linux";
-/// Affinity weight for the planner's chosen worker. It outweighs both anti-affinity terms combined,
-/// because the planner already keeps a shard's copies apart.
+/// Affinity weight for the planner's chosen worker. It competes only with the spec's preferred node affinity: the
+/// scheduler scales the scores of node affinity and of Pod affinity to the same range, whatever their weights.
 const CHOSEN_WORKER_WEIGHT: i32 = 100;
 /// Anti-affinity weight for keeping a shard's copies on separate workers, in case the Pod does not fit
 /// on the chosen worker.
@@ -54,6 +54,7 @@ pub(crate) fn pod_affinity(desired: &Desired, plan: &PodPlan) -> Affinity {
     let scheduling = &desired.template.scheduling;
     let mut affinity = scheduling.affinity.clone().unwrap_or_default();
     add_anti_affinity(desired, plan, affinity.pod_anti_affinity.get_or_insert_with(PodAntiAffinity::default));
+    offset_departed_pods(desired, plan, &mut affinity);
     if affinity.pod_anti_affinity == Some(PodAntiAffinity::default()) {
         affinity.pod_anti_affinity = None;
     }
@@ -104,24 +105,47 @@ fn add_required_term(node_affinity: &mut NodeAffinity, requirement: &NodeSelecto
     }
 }
 
+/// Returns the weight and topology key of each preferred term that keeps the copies of a shard apart.
+fn preferred_spread(desired: &Desired, plan: &PodPlan) -> impl Iterator<Item = (i32, &'static str)> {
+    let scheduling = &desired.template.scheduling;
+    let zone_weight = if plan.worker_hostname.is_some() { ZONE_SPREAD_WEIGHT } else { KARPENTER_ZONE_WEIGHT };
+    let prefers_workers = scheduling.node.shard == SpreadMode::Preferred;
+    let prefers_zones = scheduling.zone.shard == SpreadMode::Preferred && scheduling.pinned.is_empty();
+    let workers = prefers_workers.then_some((WORKER_SPREAD_WEIGHT, HOSTNAME));
+    workers.into_iter().chain(prefers_zones.then_some((zone_weight, ZONE)))
+}
+
+/// Cancels the preferred anti-affinity between this Pod and the departed Pods on its chosen worker, which would
+/// otherwise score no higher than any worker without a Pod of the shard. Excluding them from this Pod's terms is not
+/// enough, because the scheduler also applies theirs. For the same reason, the weights are doubled.
+fn offset_departed_pods(desired: &Desired, plan: &PodPlan, affinity: &mut Affinity) {
+    if plan.constraints.departed.is_empty() || plan.worker_hostname.is_none() {
+        return;
+    }
+    let mut labels = shard_selector(&desired.key, plan.shard);
+    labels.insert(DEPARTED.to_owned(), "true".to_owned());
+    for (weight, key) in preferred_spread(desired, plan) {
+        let pod_affinity = affinity.pod_affinity.get_or_insert_default();
+        pod_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default().push(
+            WeightedPodAffinityTerm {
+                weight: 2 * weight,
+                pod_affinity_term: affinity_term(key, labels.clone()),
+            },
+        );
+    }
+}
+
 /// Adds the terms that keep the copies of a shard apart.
 fn add_anti_affinity(desired: &Desired, plan: &PodPlan, anti_affinity: &mut PodAntiAffinity) {
-    let scheduling = &desired.template.scheduling;
-    let mut prefer = |weight: i32, key: &str| {
+    for (weight, key) in preferred_spread(desired, plan) {
         let terms =
             anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(WeightedPodAffinityTerm {
             weight,
             pod_affinity_term: affinity_term(key, shard_selector(&desired.key, plan.shard)),
         });
-    };
-    if scheduling.node.shard == SpreadMode::Preferred {
-        prefer(WORKER_SPREAD_WEIGHT, HOSTNAME);
     }
-    if scheduling.zone.shard == SpreadMode::Preferred && scheduling.pinned.is_empty() {
-        prefer(if plan.worker_hostname.is_some() { ZONE_SPREAD_WEIGHT } else { KARPENTER_ZONE_WEIGHT }, ZONE);
-    }
-    if scheduling.node.shard == SpreadMode::Required {
+    if desired.template.scheduling.node.shard == SpreadMode::Required {
         let terms = anti_affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();
         terms.push(affinity_term(HOSTNAME, counted_copy_labels(desired, plan)));
     }
