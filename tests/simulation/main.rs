@@ -21,6 +21,7 @@ mod large_clusters;
 mod mutants;
 mod planner_cost;
 mod random_runs;
+mod repair_cost;
 mod scripts;
 mod spec_changes;
 mod stopped_changes;

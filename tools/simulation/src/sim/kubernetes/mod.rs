@@ -27,6 +27,9 @@ use crate::sim::{TICK_MS, ticks};
 /// Kubernetes default is 40 s; this value keeps runs short.
 const HEARTBEAT_TIMEOUT_MS: i64 = 4000;
 
+/// Milliseconds from a server's exit until the kubelet has stopped the rest of its Pod and reports it as failed.
+const POD_TEARDOWN_MS: i64 = 2000;
+
 /// A Pod in the API server, with its kubelet's scheduled actions. The `_at` fields are simulation ticks.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PodObject {
@@ -63,6 +66,11 @@ impl PodObject {
     /// Whether the Pod is being deleted, or will stop because it was evicted or its worker is shutting down.
     pub(crate) fn is_leaving(&self) -> bool {
         self.pod.terminating || self.pod.disrupted
+    }
+
+    /// Whether the scheduler still counts the Pod, which it does until the Pod has failed or is removed.
+    fn is_seen_by_scheduler(&self, now: i64) -> bool {
+        !matches!(self.pod.phase, Phase::Finished { at, .. } if Moment(now * TICK_MS).since(at) >= POD_TEARDOWN_MS)
     }
 
     /// Whether the server is about to exit, whatever the operator does.
@@ -155,6 +163,11 @@ impl Kubernetes {
         self.pods.values().filter(|o| !matches!(o.pod.phase, Phase::Finished { .. })).count()
     }
 
+    /// Returns the number of Pods that have been created so far.
+    pub fn pods_created(&self) -> u64 {
+        self.next_uid
+    }
+
     /// Returns an error if another Pod would exceed the quota.
     pub(crate) fn check_quota(&self) -> Result<(), String> {
         match self.quota {
@@ -164,6 +177,11 @@ impl Kubernetes {
     }
 
     pub(crate) fn create(&mut self, new: NewPod, now: i64) {
+        for departed in
+            self.pods.values_mut().filter(|o| new.constraints.departed.contains(&o.pod.reference()))
+        {
+            departed.pod.placement.has_anti_affinity_label = false;
+        }
         self.next_uid += 1;
         let uid = PodUid::new(format!("u{}", self.next_uid));
         let pod = Pod {
@@ -364,12 +382,29 @@ impl Kubernetes {
         events
     }
 
+    /// Returns the Pods of the shard that the scheduler sees on the worker.
+    fn copies_on(&self, shard: Shard, worker: &WorkerName, now: i64) -> impl Iterator<Item = &PodObject> {
+        self.pods.values().filter(move |o| {
+            o.pod.shard == shard && o.pod.worker.as_ref() == Some(worker) && o.is_seen_by_scheduler(now)
+        })
+    }
+
+    /// Whether a Pod that has exited or is terminating keeps this one off its preferred worker. The scheduler scales
+    /// node affinity and Pod anti-affinity to the same range, whatever their weights, so a worker without any Pod of
+    /// the shard then scores as high as the preferred one.
+    fn is_repelled(&self, object: &PodObject, now: i64) -> bool {
+        let Some(worker) = &object.preferred_worker else { return false };
+        let repels = |o: &PodObject| {
+            (o.pod.terminating || matches!(o.pod.phase, Phase::Finished { .. }))
+                && !object.constraints.departed.contains(&o.pod.reference())
+        };
+        !object.strict_workers && self.copies_on(object.pod.shard, worker, now).any(repels)
+    }
+
     /// Whether the scheduling constraints of this Pod and the existing Pods allow this worker.
-    fn satisfies_constraints(&self, object: &PodObject, w: &Worker) -> bool {
+    fn satisfies_constraints(&self, object: &PodObject, w: &Worker, now: i64) -> bool {
         let constraints = &object.constraints;
-        let on_worker = self.pods.values().filter(|o| o.pod.worker.as_ref() == Some(&w.name));
-        let mut copies = on_worker
-            .filter(|o| o.pod.shard == object.pod.shard && !matches!(o.pod.phase, Phase::Finished { .. }));
+        let mut copies = self.copies_on(object.pod.shard, &w.name, now);
         let repels = |o: &PodObject| {
             (object.strict_workers && o.pod.placement.has_anti_affinity_label)
                 || (o.strict_workers && object.pod.placement.has_anti_affinity_label)
@@ -416,11 +451,15 @@ impl Kubernetes {
                 w.is_schedulable()
                     && pod_count(&w.worker.name) < w.capacity
                     && self.has_room_on(&w.worker.name, reserved_memory(&self.pods[&name].pod))
-                    && self.satisfies_constraints(&self.pods[&name], &w.worker)
+                    && self.satisfies_constraints(&self.pods[&name], &w.worker, now)
             });
-            let preferred_worker = self.pods[&name].preferred_worker.clone();
+            let object = &self.pods[&name];
+            let is_repelled = self.is_repelled(object, now);
             let best = eligible.min_by_key(|w| {
-                (Some(&w.worker.name) != preferred_worker.as_ref(), pod_count(&w.worker.name))
+                let worker = &w.worker.name;
+                let is_avoided =
+                    is_repelled && self.copies_on(object.pod.shard, worker, now).next().is_some();
+                (is_avoided, Some(worker) != object.preferred_worker.as_ref(), pod_count(worker))
             });
             let chosen = best.map(|w| w.worker.name.clone());
             let Some(object) = self.pods.get_mut(&name) else { continue };

@@ -73,7 +73,7 @@ pub fn run_script_with(script: &Script, trace: Trace, mutant: Mutant) -> RunResu
 }
 
 /// Runs a script's events in an existing world.
-fn continue_with(mut world: World, script: &Script) -> RunResult {
+pub fn continue_with(mut world: World, script: &Script) -> RunResult {
     let mut events = script.events.iter().peekable();
     let (mut quiet_since, mut last_event) = (world.now, world.now);
     let timeout = SETTLE_TIMEOUT_TICKS

@@ -89,6 +89,7 @@ impl Valkey {
 
     /// Makes a replica the primary of `slots`, with this epoch.
     fn promote(&mut self, id: &NodeId, epoch: u64, slots: &Slots, now: i64, rng: &mut ChaCha12Rng) {
+        self.failover_count += 1;
         let node = self.get_mut(id);
         let old = node.replica_of.take();
         node.epoch = epoch;

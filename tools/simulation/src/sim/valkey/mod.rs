@@ -300,6 +300,10 @@ pub struct Valkey {
     pub(crate) demand: Option<Demand>,
     /// A millisecond clock for the load, which needs a finer resolution than ticks.
     pub(crate) clock_ms: i64,
+    /// The number of promotions so far, of any kind.
+    pub failover_count: u64,
+    /// The number of full syncs that replicas have started so far.
+    pub full_sync_count: u64,
     /// The number of node IDs generated so far.
     next: u64,
 }

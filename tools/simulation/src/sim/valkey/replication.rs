@@ -82,6 +82,7 @@ impl Valkey {
             source.stream.forks += 1;
             node.repl.sync_until = Some(now + slowdown * rng.random_range(2..=25));
         }
+        self.full_sync_count += 1;
     }
 
     /// Returns how many times longer than usual this replica's full sync takes.
