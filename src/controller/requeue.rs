@@ -8,7 +8,6 @@ use std::time::Duration;
 use super::standby::STANDBY_INTERVAL;
 use crate::api::{State, ValkeyClusterStatus};
 use crate::model::backoff::doubled_delay;
-use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::FenceOrder;
 use crate::model::memory_loan::RESIZE_TIMEOUT_MS;
 use crate::model::{
@@ -95,6 +94,7 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     if plan.is_left_to_leader {
         return WHILE_LEADER_MAY_FAIL_OVER;
     }
+    let is_standby = snapshot.leadership == LeadershipState::Standby;
     let mut delay = delay_for_plan(snapshot, plan, results, end.repeats, end.cluster_count);
     if end.history.losses.recent_losses != snapshot.history.losses.recent_losses {
         // This pass detected data loss, which the next pass reports.
@@ -109,7 +109,7 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     }
     // Compare a replica as soon as it is due, and confirm a difference at once. No event announces the end of the
     // fork or backoff that a comparison may be waiting for.
-    if end.history.comparisons.is_incomplete() && !snapshot.desired.paused {
+    if end.history.comparisons.is_incomplete() && !snapshot.desired.paused && !is_standby {
         let has_news = end.history.comparisons != snapshot.history.comparisons;
         delay = delay.min(if has_news { AFTER_STEP } else { MAX_POLL_INTERVAL });
     }
@@ -157,14 +157,9 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     {
         delay = delay.min(due.duration_since(snapshot.now));
     }
-    if journal_settings(snapshot).is_some() {
+    if journal_settings(snapshot).is_some() && !is_standby {
         let is_journal_healthy = journal_report(snapshot).is_some_and(|report| report.is_whole);
         delay = delay.min(if is_journal_healthy { WHILE_JOURNAL_HEALTHY } else { PROGRESS_INTERVAL });
-    }
-    // With safe failover, a partition between a primary and its replica blocks writes until the replica is
-    // removed from the in-sync set. Monitors cannot detect such a partition, so poll.
-    if snapshot.desired.failover.mode == FailoverMode::Safe {
-        delay = delay.min(MAX_POLL_INTERVAL);
     }
     // A fence trips unless the operator keeps renewing it. If this process is not the leader, or has not heard
     // from the API server recently, it needs a recent observation to renew or reset a fence, so keep polling.
@@ -188,7 +183,7 @@ pub fn requeue_delay(snapshot: &Snapshot, plan: &Plan, results: &[StepResult], e
     if end.is_status_deferred {
         delay = delay.min(PROGRESS_INTERVAL);
     }
-    if snapshot.leadership == LeadershipState::Standby {
+    if is_standby {
         delay = delay.max(STANDBY_INTERVAL);
     }
     delay
@@ -384,10 +379,13 @@ mod tests {
     }
 
     #[test]
-    fn safe_mode_polls_for_partitioned_replicas() {
-        let mut snapshot = Snapshot::default();
-        snapshot.desired.failover.mode = FailoverMode::Safe;
-        assert_eq!(delay_ms(&snapshot, &Plan::default(), &[], &ClusterMemory::default()), 2000);
+    fn standby_does_not_wait_for_comparisons() {
+        let mut snapshot = parse_world(&["cluster 1x1 healthy", "copy 0-1 due"]).unwrap();
+        let mut memory = ClusterMemory::default();
+        memory.history.observations = snapshot.history.clone();
+        assert_eq!(delay_ms(&snapshot, &Plan::default(), &[], &memory), 2000);
+        snapshot.leadership = LeadershipState::Standby;
+        assert!(delay_ms(&snapshot, &Plan::default(), &[], &memory) >= 20_000);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use super::sampled::{self, ProbeContext, ProbeOptions};
 use super::valkey::{Probe, ProbeLimits};
 use super::{addresses, certificates, functions};
+use crate::model::failover_settings::FailoverMode;
 use crate::model::history::UNREACHABLE;
 use crate::model::minority::expected_stop_ms;
 use crate::model::node::one_per_peer_list;
@@ -146,5 +147,6 @@ pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &mut Clust
     let pods = snapshot.kubernetes.pods.values();
     let levels = pods.filter_map(|pod| Some((pod.uid.clone(), snapshot.pressure_levels(pod)?))).collect();
     ctx.monitors.set_pressure_levels(&snapshot.desired.key, &levels);
+    ctx.monitors.watch_peers(&snapshot.desired.key, snapshot.desired.failover.mode == FailoverMode::Safe);
     ctx.monitors.set_short_ping_interval(&snapshot.desired.key, interval_after_late_reply_ms(snapshot));
 }

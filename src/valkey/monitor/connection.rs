@@ -20,6 +20,7 @@ use super::health_info::HealthInfo;
 use super::late_replies::LateReplies;
 use super::memory_watch::MemoryWatch;
 use super::offsets::RecentOffsets;
+use super::peer_watch::PeerWatch;
 use super::sections::SectionSchedule;
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
@@ -27,11 +28,13 @@ use crate::util::ticks;
 use crate::valkey::connection::{CommandTimeouts, ConnectOptions, NO_EVICT};
 use crate::valkey::login;
 use crate::valkey::protocol::error::ValkeyError;
+use crate::valkey::protocol::parse_cluster_nodes;
 use crate::valkey::protocol::reply::Reply;
 use crate::valkey::protocol::resp::encode;
 use crate::valkey::session::{Session, SharedConnection};
 
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
+static NODES: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["CLUSTER", "NODES"]]));
 static MEMORY_INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["INFO", "memory"]]));
 
 /// A monitor's intervals and timeouts.
@@ -116,7 +119,7 @@ pub enum Change {
     Lost(ValkeyError),
     /// The node became slow (`true`) or recovered (`false`).
     Slow(bool),
-    /// The node started a fork, lost its primary, was reconfigured, rejected connections, started or stopped
+    /// The node started a fork, lost its primary or a watched peer, was reconfigured, rejected connections, started or stopped
     /// accepting writes, has a full sync waiting for a fork or a replica that is behind, evicted clients, or is close
     /// to its memory limit.
     Unsettled,
@@ -161,6 +164,8 @@ pub(super) struct Link {
     pub(super) memory: MemoryWatch,
     /// The node's last offsets as a primary.
     pub(super) offsets: RecentOffsets,
+    /// Whether to read `CLUSTER NODES` while the node is a primary.
+    pub(super) watches_peers: bool,
 }
 
 /// Monitors one node until it is dropped.
@@ -254,7 +259,7 @@ impl HealthMonitor {
     ) -> Result<Infallible, ValkeyError> {
         let mut latency = LatencyWindow::default();
         let mut previous = None;
-        let mut sections = SectionSchedule::default();
+        let (mut sections, mut peers) = (SectionSchedule::default(), PeerWatch::default());
         let mut poll_due_at = Instant::now();
         let mut is_evictable = true;
         loop {
@@ -275,6 +280,12 @@ impl HealthMonitor {
             }
             if let Some(slow) = latency.record(poll_due_at.elapsed() >= self.settings.slow) {
                 report(Change::Slow(slow));
+            }
+            if info.is_primary && lock(&self.link).watches_peers {
+                let reply = self.health_check(node, &NODES).await?;
+                if reply.text().and_then(parse_cluster_nodes).is_ok_and(|nodes| peers.record(&nodes)) {
+                    report(Change::Unsettled);
+                }
             }
             poll_due_at = next_poll.max(Instant::now());
             if info.has_replica || lock(&self.link).memory.is_near_limit() {

@@ -6,6 +6,7 @@ mod health_info;
 mod late_replies;
 mod memory_watch;
 mod offsets;
+mod peer_watch;
 mod sections;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,6 +162,13 @@ where
         }
     }
 
+    /// Tells the monitors whether a primary that loses a peer needs a pass.
+    pub fn watch_peers(&self, cluster: &C, is_enabled: bool) {
+        for handle in lock(&self.handles).get(cluster).into_iter().flat_map(BTreeMap::values) {
+            lock(&handle.link).watches_peers = is_enabled;
+        }
+    }
+
     /// Tells the monitors which ping interval to set on all connected members when one replies late, in milliseconds.
     pub fn set_short_ping_interval(&self, cluster: &C, ms: Option<u32>) {
         let order = ms.map(|ms| (ms, self.shared_connections(cluster).into_values().collect()));
@@ -296,6 +304,7 @@ where
             connection: None,
             memory: MemoryWatch::default(),
             offsets: RecentOffsets::default(),
+            watches_peers: false,
         }));
         let monitor = HealthMonitor {
             contact: Arc::clone(&contact),

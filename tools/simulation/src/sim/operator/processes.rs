@@ -21,7 +21,7 @@ const RENEW_DEADLINE_MS: i64 = 10_000;
 const LEASE_DURATION_MS: i64 = 15_000;
 
 /// The node monitors' polling interval, in milliseconds.
-const POLL_INTERVAL_MS: i64 = 1_000;
+pub(super) const POLL_INTERVAL_MS: i64 = 1_000;
 
 impl World {
     /// Runs a leader and a standby on the given workers.

@@ -7,11 +7,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 
 use valkey_cluster_operator::controller::requeue::{PassEnd, requeue_delay};
+use valkey_cluster_operator::model::failover_settings::FailoverMode;
 use valkey_cluster_operator::model::fence::WriteCondition;
 use valkey_cluster_operator::model::{Plan, Snapshot, StepResult};
 
+use super::processes::POLL_INTERVAL_MS;
 use crate::sim::state::operator::Operator;
 use crate::sim::state::process::Process;
+use crate::sim::valkey::Entry;
 use crate::sim::world::World;
 use crate::sim::{IDLE_TICKS, ticks};
 
@@ -85,6 +88,21 @@ impl World {
             node.ping_interval_ms().hash(state);
             (node.fork.is_some(), needed_replicas > Some(0), node.lacks_replicas(self.now)).hash(state);
         }
+        self.last_poll_with_lost_peer(process).hash(state);
         state.finish()
+    }
+
+    /// With `Safe`, returns the tick of the monitors' last poll if a primary had lost a peer by the poll before it.
+    fn last_poll_with_lost_peer(&self, process: &Process) -> Option<i64> {
+        let polled_at = self.now - self.now % ticks(POLL_INTERVAL_MS);
+        let is_lost =
+            |peer: &Entry| peer.ping_sent_at.is_some_and(|at| at <= polled_at - ticks(POLL_INTERVAL_MS));
+        let mut primaries = self
+            .valkey
+            .nodes
+            .values()
+            .filter(|node| node.replica_of.is_none() && self.can_query(process, node));
+        let is_safe = self.resource.desired.failover.mode == FailoverMode::Safe;
+        (is_safe && primaries.any(|node| node.peers.values().any(is_lost))).then_some(polled_at)
     }
 }
