@@ -9,7 +9,6 @@ use futures::future::try_join_all;
 use kube::ResourceExt;
 use kube::api::DeleteParams;
 use ledger::resp::Connection;
-use nix::sys::signal::Signal;
 use sandbox::Container;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
@@ -48,8 +47,8 @@ const OVERSIZED_BYTES: usize = 400 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
     Killed,
-    /// The server gets SIGSEGV, and writes a crash report before it exits.
-    Segfault,
+    /// The server runs an illegal instruction. As after a segfault, it writes a crash report before it exits.
+    Bug,
     ForceDeleted,
     OutOfMemory,
     /// The server must rewrite `nodes.conf` while its volume is full.
@@ -69,7 +68,7 @@ async fn run(context: &TestContext) -> Result<()> {
 /// Tests every kind of failure with `replicas` replicas per shard.
 async fn check_every_failure(context: &TestContext, replicas: usize) -> Result<()> {
     let cluster = TestCluster::with_data(context, replicas).await?;
-    for failure in [Failure::Killed, Failure::Segfault, Failure::ForceDeleted] {
+    for failure in [Failure::Killed, Failure::Bug, Failure::ForceDeleted] {
         repeat_failure(context, &cluster, failure).await?;
     }
     check_confirmed_writes(context, &cluster, Failure::Killed).await?;
@@ -189,7 +188,7 @@ async fn crash(
         async |_| {
             match failure {
                 Failure::Killed => kill_server(context, cluster, &name).await?,
-                Failure::Segfault => cause_segfault(context, cluster, &name).await?,
+                Failure::Bug => cause_crash(context, cluster, &name).await?,
                 Failure::ForceDeleted => {
                     let force = DeleteParams::default().grace_period(0);
                     cluster.pod_api().delete(&name, &force).await?;
@@ -208,9 +207,9 @@ async fn crash(
     .await
 }
 
-/// Sends SIGSEGV to a server, after checking that it will neither test nor dump its memory. Either would keep its
+/// Makes a server crash, after checking that it will neither test nor dump its memory. Either would keep its
 /// sockets open for a time that grows with its size.
-async fn cause_segfault(context: &TestContext, cluster: &Cluster, name: &str) -> Result<()> {
+async fn cause_crash(context: &TestContext, cluster: &Cluster, name: &str) -> Result<()> {
     let mut node =
         Connection::open(&cluster.access().await?, cluster.address(name).await?, REPLY_TIMEOUT).await?;
     let setting = node.call(&["CONFIG", "GET", CRASH_MEMORY_TEST], REPLY_TIMEOUT).await?;
@@ -220,7 +219,8 @@ async fn cause_segfault(context: &TestContext, cluster: &Cluster, name: &str) ->
     let filter = context.kubectl(&exec).await?;
     ensure!(filter.trim() == "00000000", "{name} has the core dump filter {filter}");
     let server = Container { namespace: &cluster.namespace, pod: name, name: "server" };
-    context.require_sandbox("signals processes on the workers")?.signal(&server, Signal::SIGSEGV).await
+    let server = context.require_sandbox("crashes processes on the workers")?.find(&server).await?;
+    eventually("the server to wait in a system call", LIMIT, async || server.corrupt_code()).await
 }
 
 /// Fills the volume that holds `nodes.conf`, then changes an epoch so that the server has to save that file. The

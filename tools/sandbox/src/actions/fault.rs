@@ -1,6 +1,7 @@
 //! Injects faults: powers off workers, signals processes and drops Pod traffic.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -108,6 +109,20 @@ impl RunningContainer {
         let sent =
             devices.lines().find_map(|line| line.trim().strip_prefix("eth0:")?.split_whitespace().nth(8));
         Ok(sent.context("the Pod has no interface eth0")?.parse()?)
+    }
+
+    /// Overwrites the next instruction of the container's init process with an illegal one, so that it really crashes.
+    /// A signal would not do, because PID 1 survives the one with which Valkey ends its crash report.
+    ///
+    /// # Errors
+    /// If the container is no longer running, or its init process is not waiting in a system call just now.
+    pub fn corrupt_code(&self) -> Result<()> {
+        let pid = self.init_process()?;
+        let system_call = std::fs::read_to_string(format!("/proc/{pid}/syscall"))?;
+        let (_, address) = system_call.trim().rsplit_once(" 0x").context("the process is running")?;
+        let memory = std::fs::File::options().write(true).open(format!("/proc/{pid}/mem"))?;
+        // These bytes are no instruction on x86-64 or arm64. Only this process's copy of the page changes.
+        Ok(memory.write_all_at(&[0xff; 4], u64::from_str_radix(address, 16)?)?)
     }
 
     fn init_process(&self) -> Result<i32> {
