@@ -150,22 +150,24 @@ pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -
     // A patch that leaves the Service without a specific Pod to select omits `resourceVersion`, because it
     // records no state and must not conflict with another patch in the same reconciliation.
     let unsets_selected_pod = target.selected_place(route).is_none();
-    let mut patch = json!({
+    // The patch replaces the whole list, including ports that other tools have added, so it is only sent if necessary.
+    let previous = s.kubernetes.service(target).and_then(|service| service.route.as_ref());
+    let changes_ports = is_closed(target, route) || is_closed(target, previous);
+    let mut spec = BTreeMap::from([
+        ("selector", json!(pod_labels(target, route))),
+        (
+            "publishNotReadyAddresses",
+            json!(publishes_unready(&s.desired.key.name, &s.kubernetes, target, route)),
+        ),
+    ]);
+    spec.extend(changes_ports.then(|| ("ports", json!(ports(target, ServiceKind::ClusterIp, route)))));
+    json!({
         "metadata": {
             "resourceVersion": s.kubernetes.service_version(target).filter(|_| !unsets_selected_pod),
             "annotations": route_annotations(&s.desired, route),
         },
-        "spec": {
-            "selector": pod_labels(target, route),
-            "publishNotReadyAddresses": publishes_unready(&s.desired.key.name, &s.kubernetes, target, route),
-        },
-    });
-    // The patch replaces the whole list, including ports that other tools have added, so it is only sent if necessary.
-    let previous = s.kubernetes.service(target).and_then(|service| service.route.as_ref());
-    if is_closed(target, route) || is_closed(target, previous) {
-        patch["spec"]["ports"] = json!(ports(target, ServiceKind::ClusterIp, route));
-    }
-    patch
+        "spec": spec,
+    })
 }
 
 fn is_closed(target: ServiceTarget, route: Option<&Route>) -> bool {
