@@ -21,11 +21,11 @@ const PAUSE_LEAD_MS: i64 = 3_500;
 /// Returns the milliseconds after which a primary that has lost the majority rejects writes, with the longest node
 /// timeout and ping interval that it can have.
 pub fn stops_after_ms(s: &Snapshot) -> i64 {
-    current_stop_ms(s).max(s.recorded.minority_timeout_ms)
+    stop_ms_for_spec(&s.desired, s.desired.node_timeout_ms()).max(s.recorded.minority_timeout_ms)
 }
 
-/// Like [`stops_after_ms`], for the spec and the responding nodes only. A node whose timeout is suspended is fenced
-/// instead.
+/// Returns that time for the spec and for the settings of the responding nodes, which is what gets recorded. A node
+/// whose timeout is suspended is fenced instead.
 pub fn current_stop_ms(s: &Snapshot) -> i64 {
     let for_spec = stop_ms_for_spec(&s.desired, s.desired.node_timeout_ms());
     let for_node = |node: &NodeReport| {
