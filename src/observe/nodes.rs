@@ -10,7 +10,6 @@ use crate::model::failover_settings::FailoverMode;
 use crate::model::history::UNREACHABLE;
 use crate::model::minority::expected_stop_ms;
 use crate::model::node::one_per_peer_list;
-use crate::model::ping_interval::interval_after_late_reply_ms;
 use crate::model::pod::running_pods_by_address;
 use crate::model::{
     Desired, Moment, NodeId, NodeReport, ObservationHistory, Observed, Phase, Pod, PodName, PodUid,
@@ -21,6 +20,7 @@ use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
 use crate::state::history::PassHistory;
 use crate::state::sampling::{Sampling, ShardMembership};
+use crate::view::pings::interval_after_late_reply_ms;
 
 /// How long beyond the minority timeout a failover stays urgent after a slot owner is lost, in milliseconds.
 const URGENCY_MARGIN_MS: i64 = 2_000;

@@ -5,6 +5,7 @@ use super::sampling::{ReportSampler, ShardMembership};
 use crate::model::reach::Reach;
 use crate::model::{FailureBackoff, Moment, ObservationHistory, Outcome, Phase, Plan, Snapshot, StepResult};
 use crate::view::history::record_snapshot;
+use crate::view::pings::record_pings;
 
 /// Observations and step outcomes from earlier passes.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -66,7 +67,7 @@ impl PassHistory {
         let shards = ShardMembership::new(snapshot.kubernetes.pods.values(), snapshot.desired.copies());
         let steps = results.iter().map(|result| &result.proposal.step);
         self.sampler.request_full_reports(steps, &plan.waiting, &shards);
-        self.observations.pings.record(snapshot, !plan.is_complete());
+        record_pings(&mut self.observations.pings, snapshot, !plan.is_complete());
         self.observations.progress.record(plan, snapshot.desired.generation, snapshot.now);
     }
 }

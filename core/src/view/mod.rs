@@ -12,6 +12,7 @@ mod loss_history;
 pub mod member;
 mod memory_history;
 pub mod peer_lists;
+pub mod pings;
 mod template_history;
 mod worker_history;
 

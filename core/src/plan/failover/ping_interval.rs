@@ -3,9 +3,9 @@
 //!
 //! Either value is safe if the operator stops, since every wait allows for the longest one.
 
-use crate::model::ping_interval::{PingIntervals, is_fault_suspected, is_idle_interval_due};
 use crate::model::{LeadershipState, NodeStep, Plan, Proposal, Reason, minority};
 use crate::view::ClusterView;
+use crate::view::pings::{is_fault_suspected, is_idle_interval_due, node_intervals};
 
 pub(crate) fn set_ping_intervals(v: &ClusterView<'_>) -> Plan {
     let (s, mut plan) = (v.snapshot, Plan::default());
@@ -16,7 +16,7 @@ pub(crate) fn set_ping_intervals(v: &ClusterView<'_>) -> Plan {
     let is_changing = s.history.pings.is_changing || !s.recorded.formation_complete;
     let is_idle_due = is_idle_interval_due(s);
     for (member, node) in v.responding() {
-        let Some((on, (current_ms, intervals))) = member.target().zip(PingIntervals::of_node(s, node)) else {
+        let Some((on, (current_ms, intervals))) = member.target().zip(node_intervals(s, node)) else {
             continue;
         };
         let (ms, note) = if is_suspicious {

@@ -4,9 +4,9 @@
 //! A failover from a primary that is about to stop does not wait.
 
 use super::review::{Review, Verdict};
-use crate::model::ping_interval::are_pings_current;
 use crate::model::{Proposal, Stage, StepKind, Waiting};
 use crate::view::ClusterView;
+use crate::view::pings::are_pings_current;
 
 pub(super) fn wait_for_current_pings(v: &ClusterView<'_>, review: &mut Review<'_>) {
     let cannot_shorten = review

@@ -23,12 +23,12 @@ use std::sync::Arc;
 use rand::RngExt as _;
 use valkey_cluster_operator::execute::lanes::{PRIORITY_LANES, ends_lane, into_lanes, skip_dependents};
 use valkey_cluster_operator::model::monitors::MonitorState;
-use valkey_cluster_operator::model::ping_interval::interval_after_late_reply_ms;
 use valkey_cluster_operator::model::{
     BlockReason, FailureBackoff, LeadershipState, NodeReport, Observed, Outcome, Plan, SecretState, Snapshot,
     StepResult, ValkeyState,
 };
 use valkey_cluster_operator::plan::analysis::fences::fast::may_renew_fences;
+use valkey_cluster_operator::view::pings::interval_after_late_reply_ms;
 
 use crate::sim::IDLE_TICKS;
 use crate::sim::operator::reorder::{with_reversed_uids, without_lane_order};
