@@ -18,14 +18,14 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
 };
 
-/// The number of shards, each with one replica, the failover mode, and the goal in kB/s.
-const CASES: [(u16, &str, Option<f64>); 6] = [
+/// The number of shards, each with one replica, the failover mode, and the goal in kB/s. The pings of a 30×1 with `Safe`
+/// would overload two cores.
+const CASES: [(u16, &str, Option<f64>); 5] = [
     (3, "Fast", Some(150.0)),
     (3, "Safe", Some(300.0)),
     (6, "Fast", Some(500.0)),
     (6, "Safe", Some(1200.0)),
     (30, "Fast", None),
-    (30, "Safe", None),
 ];
 /// Delay after Ready, which outlasts the short ping interval.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
