@@ -1,7 +1,7 @@
 //! Chooses `cluster-ping-interval`: how long after a pong a node pings that peer again.
 //!
-//! A node only notices a lost peer by pinging it, but pings are nearly all of an idle cluster's traffic. The interval is
-//! therefore *short* during a change or a suspected fault, and *idle* otherwise. See
+//! A node only notices a lost peer by pinging it, but pings are nearly all of an idle cluster's traffic. The interval
+//! is therefore *short* during a change or a suspected fault, and *idle* otherwise. See
 //! `docs/contribute/design/failover.md`.
 
 use std::collections::BTreeMap;

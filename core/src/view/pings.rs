@@ -1,4 +1,5 @@
-//! Compares the nodes' [ping intervals](crate::model::ping_interval) with what the cluster needs, and tracks since when.
+//! Compares the nodes' [ping intervals](crate::model::ping_interval) with what the cluster needs, and tracks since
+//! when.
 
 use crate::model::node::one_per_peer_list;
 use crate::model::ping_interval::{

@@ -1,8 +1,8 @@
 //! Measures the longest interruption that public client libraries see in each change and fault, on a 3×1 and on a 1×1
 //! with `clientMode: Standalone`.
 //!
-//! On a saturated machine, the figures would describe the machine. Each measurement therefore runs only a few libraries,
-//! and reports how idle the CPUs were. `LIBRARIES=redis-py,jedis` selects even fewer.
+//! On a saturated machine, the figures would describe the machine. Each measurement therefore runs only a few
+//! libraries, and reports how idle the CPUs were. `LIBRARIES=redis-py,jedis` selects even fewer.
 
 use std::time::Duration;
 

@@ -18,8 +18,8 @@ pub(super) const MEASUREMENT: Measurement = Measurement {
     run: Run::OnSandbox(|context, table| run(context, table).boxed_local()),
 };
 
-/// The number of shards, each with one replica, the failover mode, and the goal in kB/s. The pings of a 30×1 with `Safe`
-/// would overload two cores.
+/// The number of shards, each with one replica, the failover mode, and the goal in kB/s. The pings of a 30×1 with
+/// `Safe` would overload two cores.
 const CASES: [(u16, &str, Option<f64>); 5] = [
     (3, "Fast", Some(150.0)),
     (3, "Safe", Some(300.0)),

@@ -49,8 +49,8 @@ pub struct MonitorSettings {
     /// sends within 0.42 s (measured). A busy node does not trigger it, because its kernel still
     /// acknowledges packets.
     pub ack_timeout: Duration,
-    /// A reply that takes this long is [late](super::late_replies). That leaves 0.35 s until `ack_timeout` can close the
-    /// connection, which is how long a ping takes to be sent and become overdue.
+    /// A reply that takes this long is [late](super::late_replies). That leaves 0.35 s until `ack_timeout` can close
+    /// the connection, which is how long a ping takes to be sent and become overdue.
     pub late: Duration,
     /// Timeout for connecting, and for each reply.
     pub timeout: Duration,
@@ -119,9 +119,9 @@ pub enum Change {
     Lost(ValkeyError),
     /// The node became slow (`true`) or recovered (`false`).
     Slow(bool),
-    /// The node started a fork, lost its primary or a watched peer, was reconfigured, rejected connections, started or stopped
-    /// accepting writes, has a full sync waiting for a fork or a replica that is behind, evicted clients, or is close
-    /// to its memory limit.
+    /// The node started a fork, lost its primary or a watched peer, was reconfigured, rejected connections, started or
+    /// stopped accepting writes, has a full sync waiting for a fork or a replica that is behind, evicted clients, or is
+    /// close to its memory limit.
     Unsettled,
 }
 

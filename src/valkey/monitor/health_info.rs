@@ -127,7 +127,8 @@ impl HealthInfo {
         }
     }
 
-    /// Takes the counters of the sections that this reply lacks from the previous one, so that they do not look changed.
+    /// Takes the counters of the sections that this reply lacks from the previous one, so that they do not look
+    /// changed.
     pub(super) fn keep_unread_sections(&mut self, previous: Option<&Self>) {
         let Some(previous) = previous else { return };
         self.rejected_connections = self.rejected_connections.or(previous.rejected_connections);

@@ -1,5 +1,5 @@
-//! Notices that a primary has lost a peer. With `Safe`, a pass must see that before Valkey can hold an election, even if
-//! the operator itself still reaches every node.
+//! Notices that a primary has lost a peer. With `Safe`, a pass must see that before Valkey can hold an election, even
+//! if the operator itself still reaches every node.
 
 use crate::valkey::protocol::NodeLine;
 

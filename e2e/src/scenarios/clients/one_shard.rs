@@ -88,7 +88,8 @@ async fn keep_writing(cluster: &Cluster, service: SocketAddr, max_gap: Duration)
     }
 }
 
-/// Fails once the Service has no usable endpoint. kube-proxy would then lose some `SYN` packets instead of refusing them.
+/// Fails once the Service has no usable endpoint. kube-proxy would then lose some `SYN` packets instead of refusing
+/// them.
 async fn watch_endpoints(context: &TestContext, cluster: &Cluster) -> Result<Infallible> {
     let slices: Api<EndpointSlice> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let selection = watcher::Config::default().labels(&format!("kubernetes.io/service-name={SERVICE}"));

@@ -70,8 +70,8 @@ static FAULTS: [TargetedFault; 31] = [
 ];
 
 /// `safe` and `fast` use the failover mode of that name, with a continuous backup. `cache` is `Fast` without a
-/// backup, and `unfenced` also disables split-brain protection. `rare-pings` is `safe` with Valkey's own ping interval in
-/// `spec.config`.
+/// backup, and `unfenced` also disables split-brain protection. `rare-pings` is `safe` with Valkey's own ping interval
+/// in `spec.config`.
 const MODES: [&str; 5] = ["safe", "rare-pings", "fast", "cache", "unfenced"];
 
 /// The workers that a cluster runs on. There are always three.
