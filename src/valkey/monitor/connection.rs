@@ -49,8 +49,8 @@ pub struct MonitorSettings {
     /// sends within 0.42 s (measured). A busy node does not trigger it, because its kernel still
     /// acknowledges packets.
     pub ack_timeout: Duration,
-    /// A reply that takes this long is [late](super::late_replies). That leaves 0.35 s until `ack_timeout` can close
-    /// the connection, which is how long a ping takes to be sent and become overdue.
+    /// A reply that takes this long shortens the cluster's ping interval. That leaves 0.35 s until `ack_timeout` can
+    /// close the connection, which is how long a ping takes to be sent and become overdue.
     pub late: Duration,
     /// Timeout for connecting, and for each reply.
     pub timeout: Duration,
