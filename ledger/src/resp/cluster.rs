@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::LazyLock;
 
 use super::parser::Reply;
 
@@ -138,11 +139,18 @@ pub fn key_slot(key: &str) -> u16 {
     crc16::State::<crc16::XMODEM>::calculate(hashed.as_bytes()) % SLOTS
 }
 
-/// Returns a hash tag for this slot: the smallest decimal number that hashes to it. The search takes about
-/// 16,000 attempts, or a few milliseconds.
+/// Returns a hash tag for this slot: the smallest decimal number that hashes to it.
 pub fn tag_for(slot: u16) -> String {
-    let target = slot % SLOTS;
-    (0..=u32::MAX).map(|n| n.to_string()).find(|tag| key_slot(tag) == target).unwrap_or_default()
+    /// Searching for one tag takes milliseconds, so a load that did so for each request would saturate a CPU.
+    static TAGS: LazyLock<BTreeMap<u16, u32>> = LazyLock::new(|| {
+        let (mut tags, mut number) = (BTreeMap::new(), 0_u32);
+        while tags.len() < usize::from(SLOTS) {
+            tags.entry(key_slot(&number.to_string())).or_insert(number);
+            number += 1;
+        }
+        tags
+    });
+    TAGS.get(&(slot % SLOTS)).map_or_default(u32::to_string)
 }
 
 #[cfg(test)]
