@@ -218,19 +218,22 @@ pub(super) async fn read_report_and_counters(
     let mut config = if setting_names.is_empty() { BTreeMap::new() } else { next_reply()?.text_fields()? };
     let primary_password = primary_password(&mut config);
     let migrations = read_slot_migrations(node, &info).await?;
-    let loading = migrations.is_none() || info.is_loading();
+    let loading = migrations.is_none();
     let report =
         assemble_report(nodes, cluster, &info, migrations.unwrap_or_default(), can_replicate, config)?;
     Ok((NodeReport { loading, users, primary_password, ..report }, cluster.counters()))
 }
 
-/// Returns the node's atomic slot migrations, or `None` if it has started to load since `info`. It is only asked if it
-/// can answer, since an error reply would count in its `errorstats`.
+/// Returns the node's atomic slot migrations, or `None` if it is loading. It is only asked if it can answer, since an
+/// error reply would count in its `errorstats`.
 async fn read_slot_migrations(
     node: &dyn Connection,
     info: &Info,
 ) -> Result<Option<Vec<SlotMigration>>, ValkeyError> {
-    if info.version()? < SLOT_MIGRATION_SINCE || info.is_loading() {
+    if info.is_loading() {
+        return Ok(None);
+    }
+    if info.version()? < SLOT_MIGRATION_SINCE {
         return Ok(Some(Vec::new()));
     }
     match node.call(&["CLUSTER", "GETSLOTMIGRATIONS"]).await {

@@ -6,30 +6,30 @@ use crate::model::ping_interval::{
     KEEP_SHORT_FOR, PING_OVERDUE_MS, PingHistory, PingIntervals, effective_interval_ms, milliseconds,
 };
 use crate::model::valkey_config::{NODE_TIMEOUT, PING_INTERVAL};
-use crate::model::{Moment, NodeReport, Observed, Role, Snapshot};
+use crate::model::{Desired, Moment, NodeReport, Observed, Role, Snapshot};
 
 /// How often a node checks which pings are due, in milliseconds (`clusterCron`, Valkey 8.0 to 9.1).
 const CRON_MS: i64 = 100;
 
-/// Returns the cluster's values, or `None` if the operator must leave the interval alone.
-fn cluster_intervals(s: &Snapshot) -> Option<PingIntervals> {
-    let spec = &s.desired;
-    let is_managed = !spec.config.contains_key(PING_INTERVAL) && !spec.paused && !spec.deleting;
-    is_managed.then(|| PingIntervals::new(spec, spec.node_timeout_ms()))
+/// Whether the operator may change the interval.
+fn is_managed(spec: &Desired) -> bool {
+    !spec.config.contains_key(PING_INTERVAL) && !spec.paused && !spec.deleting
 }
 
 /// Returns the node's current interval in milliseconds and the operator's values for it, which suit the low node
 /// timeout of a new node. Returns `None` if the operator must leave the interval alone.
 pub fn node_intervals(s: &Snapshot, node: &NodeReport) -> Option<(u32, PingIntervals)> {
-    cluster_intervals(s)?;
+    if !is_managed(&s.desired) {
+        return None;
+    }
     let timeout_ms = milliseconds(&node.config, NODE_TIMEOUT)?.min(s.desired.node_timeout_ms());
     Some((effective_interval_ms(&node.config, timeout_ms)?, PingIntervals::new(&s.desired, timeout_ms)))
 }
 
 /// Returns the interval in milliseconds that the monitors set on all nodes when one replies late, if any.
 pub fn interval_after_late_reply_ms(s: &Snapshot) -> Option<u32> {
-    let PingIntervals { short_ms, idle_ms } = cluster_intervals(s)?;
-    (s.recorded.formation_complete && short_ms < idle_ms).then_some(short_ms)
+    let PingIntervals { short_ms, idle_ms } = PingIntervals::new(&s.desired, s.desired.node_timeout_ms());
+    (is_managed(&s.desired) && s.recorded.formation_complete && short_ms < idle_ms).then_some(short_ms)
 }
 
 /// Whether a node may be failing or cut off: it does not respond, a peer cannot reach it, or its replication
