@@ -17,6 +17,7 @@ mod karpenter;
 mod modules;
 mod needs;
 mod pre_stop;
+mod primary_service;
 mod rendered_objects;
 mod security;
 mod transfer_pods;

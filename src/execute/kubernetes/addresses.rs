@@ -53,8 +53,8 @@ impl Executor<'_> {
         conflict_as_stale(self.apply(&service, &["loadBalancerSourceRanges"]).await)
     }
 
-    /// Patches only a Service's selector, `publishNotReadyAddresses` and its record of which member it routes
-    /// to. Its type and source ranges may have to stay unchanged, even if the spec has changed.
+    /// Patches only a Service's selector, target port, `publishNotReadyAddresses` and its record of which member it
+    /// routes to. Its type and source ranges may have to stay unchanged, even if the spec has changed.
     pub(super) async fn route_service(
         &self,
         target: ServiceTarget,
@@ -93,7 +93,7 @@ impl Executor<'_> {
         let name = services::service_name(&self.snapshot.desired.key.name, target);
         let params =
             PatchParams { field_manager: Some(labels::OPERATOR.to_owned()), ..PatchParams::default() };
-        let written = self.api::<Service>().patch_metadata(&name, &params, &Patch::Merge(patch)).await;
+        let written = self.api::<Service>().patch_metadata(&name, &params, &Patch::Strategic(patch)).await;
         conflict_as_stale(written.map(|_| Outcome::Done))
     }
 

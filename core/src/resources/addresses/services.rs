@@ -16,7 +16,7 @@ use crate::model::addresses::external::{
     ExistingService, External, KnownAddress, ServiceKind, ServiceTarget,
 };
 use crate::model::addresses::{Holder, Route};
-use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT};
+use crate::model::tls_mode::{CLIENT_PORT, SEPARATE_TLS_PORT, TlsMode};
 use crate::model::{Desired, KubernetesState, Metadata, NodeId, Phase, Shard, Snapshot};
 use crate::resources::diff::has_drifted;
 use crate::resources::labels::{
@@ -144,23 +144,27 @@ pub fn build_node_service(
     Service { metadata: meta, spec: Some(spec), status: None }
 }
 
-/// Returns a merge patch that sets a Service's route. It conflicts if the Service has changed since the
+/// Returns a strategic merge patch that sets a Service's route. It conflicts if the Service has changed since the
 /// snapshot.
 pub fn route_patch(s: &Snapshot, target: ServiceTarget, route: Option<&Route>) -> Value {
     // A patch that leaves the Service without a specific Pod to select omits `resourceVersion`, because it
     // records no state and must not conflict with another patch in the same reconciliation.
     let unsets_selected_pod = target.selected_place(route).is_none();
-    // The patch replaces the whole list, including ports that other tools have added, so it is only sent if necessary.
-    let previous = s.kubernetes.service(target).and_then(|service| service.route.as_ref());
-    let changes_ports = is_closed(target, route) || is_closed(target, previous);
+    let mut selector = pod_labels(target, route);
+    // While a node listens on the closed Service's port, only a selector that matches no Pod closes it.
+    if is_closed(target, route) && s.reports().any(|(_, node)| TlsMode::of(node) == Some(TlsMode::Plain)) {
+        selector.insert(NODE_INDEX, Some("none".to_owned()));
+    }
     let mut spec = BTreeMap::from([
-        ("selector", json!(pod_labels(target, route))),
+        ("selector", json!(selector)),
         (
             "publishNotReadyAddresses",
             json!(publishes_unready(&s.desired.key.name, &s.kubernetes, target, route)),
         ),
     ]);
-    spec.extend(changes_ports.then(|| ("ports", json!(ports(target, ServiceKind::ClusterIp, route)))));
+    if target == ServiceTarget::Primary {
+        spec.insert("ports", json!(ports(target, ServiceKind::ClusterIp, route)));
+    }
     json!({
         "metadata": {
             "resourceVersion": s.kubernetes.service_version(target).filter(|_| !unsets_selected_pod),

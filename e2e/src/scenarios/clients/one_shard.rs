@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{FutureExt, TryStreamExt as _};
+use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Api;
+use kube::api::{Patch, PatchParams};
 use kube::runtime::watcher::{self, Event, watcher};
 use ledger::resp::{Connection, Fault};
 use serde_json::json;
@@ -30,6 +32,8 @@ pub(crate) const SCENARIO: Scenario = Scenario {
 };
 
 const SERVICE: &str = "valkey-demo-primary";
+/// A port that a user adds to the Service, and that must survive a planned failover.
+const ADDED_PORT: i32 = 9121;
 /// The longest time that a planned failover may leave a standalone client without a reply. One lost `SYN` exceeds it.
 const MAX_GAP: Duration = Duration::from_secs(1);
 /// The time between two attempts of a client that reconnects promptly.
@@ -52,12 +56,17 @@ async fn run(context: &TestContext) -> Result<()> {
     patch(&cluster, json!({ "replicas": 0, "networking": { "clientMode": "Standalone" } })).await?;
     wait_until_settled(&cluster).await?;
     let hosts = announced_hosts(&cluster).await?;
+    let services: Api<Service> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let added_port = json!({ "spec": { "ports": [{ "name": "added", "port": ADDED_PORT }] } });
+    services.patch(SERVICE, &PatchParams::default(), &Patch::Strategic(added_port)).await?;
     tokio::select! {
         restart = Change::Restart.make(context, &cluster) => drop(restart?),
         Err(error) = keep_writing(&cluster, service, context.bound(MAX_GAP)) => return Err(error),
         Err(error) = watch_endpoints(context, &cluster) => return Err(error),
     }
     ensure_announces(&cluster, &hosts, "after a restart without replicas").await?;
+    let ports = services.get(SERVICE).await?.spec.and_then(|spec| spec.ports).unwrap_or_default();
+    ensure!(ports.iter().any(|port| port.port == ADDED_PORT), "the added port is gone: {ports:?}");
     increment_counter(&cluster, service, 3).await.map(drop)
 }
 

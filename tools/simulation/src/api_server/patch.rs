@@ -3,13 +3,14 @@
 use serde_json::Value;
 
 /// Server-side apply without field ownership. Maps are merged, lists with a known merge key are merged
-/// by that key, and other lists are replaced. Unlike the real server, this keeps fields that a manager
-/// no longer applies.
+/// by that key, other lists are replaced, and `null` removes a field. Unlike the real server, this keeps fields
+/// that a manager no longer applies.
 pub(crate) fn apply(target: &mut Value, patch: &Value) {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {
                 match target.get_mut(key) {
+                    _ if value.is_null() => drop(target.remove(key)),
                     // Replace a Secret's or ConfigMap's data as a whole. Only one manager applies it, so
                     // the real server would remove the omitted entries too.
                     Some(old) if key == "data" => *old = value.clone(),
