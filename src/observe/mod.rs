@@ -113,7 +113,7 @@ async fn observe_members(
     api_wait: &ApiWait<'_>,
     memory: &mut ClusterMemory,
 ) -> Result<ObservedMembers> {
-    let now = ctx.clock.now();
+    let mut now = ctx.clock.now();
 
     // Load the credentials, Pods and certificates needed to connect to the nodes.
     secrets::ensure_credentials(ctx, &spec, memory).await?;
@@ -122,9 +122,17 @@ async fn observe_members(
 
     // Probe the nodes.
     memory.seed_pod_names(&last.status, now);
-    let (history, monitors) = (memory.history.observations.clone(), monitor_state(ctx, &spec, memory));
+    let (history, mut monitors) = (memory.history.observations.clone(), monitor_state(ctx, &spec, memory));
     let mut recorded = last.recorded.clone();
-    let nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory).await;
+    let nodes = loop {
+        tokio::select! {
+            nodes = nodes::probe_members(ctx, &spec, &cached.pods, &recorded, now, memory) => break nodes,
+            // Start over if a worker is lost meanwhile. Otherwise the failover would wait for these probes to time
+            // out, and then for a pass whose reports show the loss.
+            () = nodes::host_loss(ctx, &spec), if monitors.unacknowledged.is_empty() => {}
+        }
+        (now, monitors) = (ctx.clock.now(), monitor_state(ctx, &spec, memory));
+    };
     // Read the system user Secret's "formed" annotation after the nodes. The operator writes it before assigning
     // slots to any node, so reading in this order never shows slots without the annotation.
     recorded.formation_started |= records::is_marked_as_formed(ctx, &spec.key);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::sampled::{self, ProbeContext, ProbeOptions};
 use super::valkey::{Probe, ProbeLimits};
@@ -24,6 +25,9 @@ use crate::view::pings::interval_after_late_reply_ms;
 
 /// How long beyond the minority timeout a failover stays urgent after a slot owner is lost, in milliseconds.
 const URGENCY_MARGIN_MS: i64 = 2_000;
+
+/// How often a pass checks for a lost host while its probes are outstanding.
+const HOST_LOSS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Node reports, keyed by Pod UID.
 type Reports = BTreeMap<PodUid, Observed<NodeReport>>;
@@ -91,6 +95,13 @@ pub(super) async fn probe_members(
     }
     certificates::record_transport(pods, &reports, memory);
     reports
+}
+
+/// Waits until some member's host has stopped acknowledging TCP packets.
+pub(super) async fn host_loss(ctx: &Ctx, spec: &Desired) {
+    while ctx.monitors.unacknowledged(&spec.key).is_empty() {
+        tokio::time::sleep(HOST_LOSS_POLL_INTERVAL).await;
+    }
 }
 
 /// Whether some node lists a slot owner that did not reply, and this began less than the minority timeout plus

@@ -13,6 +13,7 @@ use futures::FutureExt;
 use ledger::cluster_check::Shard;
 use ledger::resp::{Access, Connection, tag_for};
 use valkey_cluster_operator::model::Slots;
+use valkey_cluster_operator::model::ping_interval::KEEP_SHORT_FOR;
 
 use super::contender::{ClusterVariant, SHARDS, SHORT_TIMEOUT_MS, finish_writes, start_writes};
 use crate::benchmark::measurement::{Measurement, Run};
@@ -41,6 +42,8 @@ pub(in crate::benchmark) const NODE_TIMEOUT: Measurement = Measurement {
 const ROUNDS: usize = 3;
 /// The baseline: a paused cluster with a short node timeout, which relies on Valkey's own election.
 const BASELINE: ClusterVariant = ClusterVariant { node_timeout_ms: Some(SHORT_TIMEOUT_MS), is_paused: true };
+/// How long a new cluster runs before the loss. By then it pings as rarely as a settled one.
+const SETTLE_TIME: Duration = KEEP_SHORT_FOR.saturating_add(Duration::from_secs(3));
 /// Reply timeout for the client that runs on the lost worker.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -134,6 +137,7 @@ async fn lose_worker(
         start_writes(&candidate_victim.cluster, 0),
         start_writes(&baseline_victim.cluster, 0)
     )?;
+    tokio::time::sleep(SETTLE_TIME).await;
     let lost_at = Instant::now();
     let fault = loss.cause(context.require_sandbox("powers off and partitions workers")?, &worker)?;
     let outcomes = tokio::try_join!(
