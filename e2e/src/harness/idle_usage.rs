@@ -14,9 +14,6 @@ use crate::harness::load::outage_report::LIMIT;
 use crate::harness::valkey_cluster::Cluster;
 use crate::harness::wait::eventually;
 
-/// The length of one sample. It covers several rounds of pings and of the monitors' polls.
-const SAMPLE: Duration = Duration::from_secs(15);
-
 /// What a cluster's members use together.
 pub(crate) struct Usage {
     pub(crate) kilobytes_per_second: f64,
@@ -24,25 +21,23 @@ pub(crate) struct Usage {
     pub(crate) millicores: f64,
 }
 
-/// Watches a cluster for this long, and returns the sample with the least traffic. On a shared machine, one late reply
-/// can shorten the ping interval during another.
+/// Watches a cluster for this long, and returns its mean usage.
 ///
 /// # Errors
 /// If a member is not running, or [`crate::harness::results::Skipped`] outside the sandbox.
-pub(crate) async fn quietest(context: &TestContext, cluster: &Cluster, duration: Duration) -> Result<Usage> {
-    let (mut before, mut samples) = (Counters::read(context, cluster).await?, Vec::new());
-    for _ in 0..duration.as_secs() / SAMPLE.as_secs() {
-        tokio::time::sleep_until((before.at + SAMPLE).into()).await;
-        let after = Counters::read(context, cluster).await?;
-        let seconds = (after.at - before.at).as_secs_f64();
-        samples.push(Usage {
-            kilobytes_per_second: (after.sent_bytes - before.sent_bytes) / 1000.0 / seconds,
-            millicores: (after.cpu_seconds - before.cpu_seconds) * 1000.0 / seconds,
-        });
-        before = after;
-    }
-    let by_traffic = |a: &Usage, b: &Usage| a.kilobytes_per_second.total_cmp(&b.kilobytes_per_second);
-    samples.into_iter().min_by(by_traffic).context("the duration is shorter than one sample")
+pub(crate) async fn measure_usage(
+    context: &TestContext,
+    cluster: &Cluster,
+    duration: Duration,
+) -> Result<Usage> {
+    let before = Counters::read(context, cluster).await?;
+    tokio::time::sleep(duration).await;
+    let after = Counters::read(context, cluster).await?;
+    let seconds = (after.at - before.at).as_secs_f64();
+    Ok(Usage {
+        kilobytes_per_second: (after.sent_bytes - before.sent_bytes) / 1000.0 / seconds,
+        millicores: (after.cpu_seconds - before.cpu_seconds) * 1000.0 / seconds,
+    })
 }
 
 /// The kernel's counters, summed over a cluster's members.

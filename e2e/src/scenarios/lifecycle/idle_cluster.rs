@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::harness::context::Suite;
 use crate::harness::context::TestContext;
-use crate::harness::idle_usage::{quietest, wait_for_ping_interval};
+use crate::harness::idle_usage::{measure_usage, wait_for_ping_interval};
 use crate::harness::operator::operator_install;
 use crate::harness::operator::operator_metrics::pages_by_pod;
 use crate::harness::operator::operator_usage::cpu_seconds;
@@ -51,7 +51,7 @@ async fn run(context: &TestContext) -> Result<()> {
     wait_for_ping_interval(&cluster, IDLE_PING_INTERVAL).await?;
     let (versions, cpu_before) = (resource_versions(context, &cluster).await?, cpu_seconds(context).await?);
     let log_offset = std::fs::metadata(sandbox.audit_log_path())?.len();
-    let traffic = quietest(context, &cluster, WATCH_DURATION).await?.kilobytes_per_second;
+    let traffic = lowest_traffic(context, &cluster).await?;
     let shares = cpu_shares(context, &cpu_before).await?;
     context.say(format_args!("the Pods send {traffic:.0} kB/s"));
     ensure!(traffic <= MAX_TRAFFIC, "the Pods send {traffic:.0} kB/s");
@@ -73,6 +73,16 @@ async fn run(context: &TestContext) -> Result<()> {
         ensure!(share < limit, "{pod} used {:.2} % of a core", share * 100.0);
     }
     if context.suite == Suite::Full { measure_many_clusters(context, &cluster).await } else { Ok(()) }
+}
+
+/// Returns the traffic in kB/s during the quietest quarter of [`WATCH_DURATION`]. On a shared machine, a late reply can
+/// shorten the ping interval during the others. The benchmark `idle_traffic` reports the mean.
+async fn lowest_traffic(context: &TestContext, cluster: &Cluster) -> Result<f64> {
+    let mut lowest = f64::INFINITY;
+    for _ in 0..4 {
+        lowest = lowest.min(measure_usage(context, cluster, WATCH_DURATION / 4).await?.kilobytes_per_second);
+    }
+    Ok(lowest)
 }
 
 /// Waits until the disruption budgets count every Pod as healthy. The kubelets and the disruption
