@@ -80,19 +80,18 @@ async fn run(context: &TestContext, table: &Table) -> Result<()> {
         let baseline = measure(context, &networking).await?;
         switch_operator(context, &current_program).await?;
         let times = measure(context, &networking).await?;
-        let row = |change, description| {
-            Row::new(format!("{description}, {addresses} addresses"), times.median(change))
+        let row = |description, time| Row::new(format!("{description}, {addresses} addresses"), time);
+        let compare = |description, time, earlier| {
+            let row = row(description, time).against(format!("the operator of {LAST_RELEASE:.7}"), earlier);
+            table.add(row.with_goal(Goal::RatioAtMost(1.2)));
         };
+        let creation = median(times.creations.clone());
+        compare("creation", creation, median(baseline.creations.clone()));
         for (change, description) in COMPARISONS {
-            let baseline_label = format!("the operator of {LAST_RELEASE:.7}");
-            table.add(
-                row(change, description)
-                    .against(baseline_label, baseline.median(change))
-                    .with_goal(Goal::RatioAtMost(1.2)),
-            );
+            compare(description, times.median(change), baseline.median(change));
         }
-        let update = row(Change::Update, "rolling update");
-        table.add(update.against("its creation", median(times.creations)).with_goal(Goal::RatioAtMost(2.0)));
+        let update = row("rolling update", times.median(Change::Update));
+        table.add(update.against("its creation", creation).with_goal(Goal::RatioAtMost(2.0)));
     }
     Ok(())
 }

@@ -17,11 +17,15 @@ use crate::scenarios::clients::changes::Change;
 use crate::scenarios::clients::libraries::LIBRARIES;
 use crate::scenarios::clients::participants::{Experience, Participants};
 
+pub(super) const SPRING: Measurement = Measurement {
+    name: "spring_clients",
+    run: Run::OnSandbox(|context, table| {
+        run(context, table, &["spring-boot-3", "spring-boot-4"]).boxed_local()
+    }),
+};
 pub(super) const JAVA: Measurement = Measurement {
     name: "java_clients",
-    run: Run::OnSandbox(|context, table| {
-        run(context, table, &["spring-boot-3", "spring-boot-4", "jedis", "redisson"]).boxed_local()
-    }),
+    run: Run::OnSandbox(|context, table| run(context, table, &["jedis", "redisson"]).boxed_local()),
 };
 pub(super) const NODE: Measurement = Measurement {
     name: "node_clients",
@@ -39,7 +43,8 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// How long the programs work before anything is measured. Each handles thousands of requests in this time, so that
 /// its pools are full and its hot code is compiled.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// The idle share of the CPUs below which the machine counts as saturated, in percent.
+/// The idle share of the CPUs below which the programs count as saturating the machine, in percent. It applies before a
+/// change, because starting Pods keeps two cores busy under any load.
 const MIN_IDLE: f64 = 20.0;
 
 const STANDALONE_CHANGES: [Change; 4] =
@@ -60,12 +65,15 @@ async fn run(context: &TestContext, table: &Table, names: &[&str]) -> Result<()>
             Participants::create(context, libraries, Usage { is_standalone, interval: INTERVAL }).await?;
         for &change in changes {
             participants.prepare(context, change).await?;
+            let started = CpuTime::now()?;
             tokio::time::sleep(WARM_UP).await;
             let before = CpuTime::now()?;
             let (experiences, fault) = participants.undergo(context, change).await?;
             let event = format!("{shape}, {}", change.name());
-            let idle = Figure::new(CpuTime::now()?.idle_percent_since(before), "%");
-            table.add(Row::new(format!("{event}: idle CPU"), idle).with_goal(Goal::AtLeast(MIN_IDLE)));
+            let idle =
+                |when, percent| Row::new(format!("{event}: idle CPU {when}"), Figure::new(percent, "%"));
+            table.add(idle("before", before.idle_percent_since(started)).with_goal(Goal::AtLeast(MIN_IDLE)));
+            table.add(idle("meanwhile", CpuTime::now()?.idle_percent_since(before)));
             for experience in &experiences {
                 context.say(format_args!("{event}, {experience}"));
                 match experience.ensure_is_unharmed() {

@@ -50,6 +50,7 @@ const MEASUREMENTS: &[Measurement] = &[
     // Changes
     addresses::MEASUREMENT,
     job_queues::MEASUREMENT,
+    client_libraries::SPRING,
     client_libraries::JAVA,
     client_libraries::NODE,
     client_libraries::PYTHON_AND_GO,
