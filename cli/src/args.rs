@@ -10,6 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::arg_values::{parse_cluster_name, parse_condition, parse_duration, parse_node_id, parse_time};
+use crate::audit::Category;
 use crate::forecast::change::{Assignment, Assignments};
 use crate::kube_selection::KubeSelection;
 use crate::permissions::COMMANDS;
@@ -18,7 +19,7 @@ use crate::permissions::COMMANDS;
 const EXIT_CODES: &str = "\
 Exit codes:
 - 0: Success.
-- 1: The command timed out, a check or backup failed, a change was rejected, or writes were lost.
+- 1: The command timed out, a check, audit or backup failed, a change was rejected, or writes were lost.
 - 2: Invalid arguments or input file.
 - 3: The cluster could not be read.";
 
@@ -37,7 +38,7 @@ pub struct Arguments {
 /// The commands.
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// Show a cluster's problems, current operation and members.
+    /// Show a cluster's problems, current operation, members and history.
     ///
     /// Also shows any action you need to take. If no operator is active, the status is marked stale and
     /// `--until Ready` fails.
@@ -71,6 +72,11 @@ pub enum Command {
         #[arg(long)]
         verbose: bool,
     },
+    /// List every cluster's version, known bugs, backups, unsafe defaults and recent crashes.
+    ///
+    /// Covers all namespaces unless you name one with `-n`. Reads only the ValkeyCluster objects, in one request, and
+    /// exits with 1 if it finds anything.
+    Audit(AuditArguments),
     /// Pause reconciliation, including repairs.
     ///
     /// Sets `spec.paused`.
@@ -140,7 +146,9 @@ pub enum Command {
     Import(ImportCommand),
     /// Run valkey-cli in a Pod with the right TLS and login options.
     Cli(CliArguments),
-    /// Show logs from all members, including new Pods.
+    /// Show logs from all members, and the stack traces of recent crashes.
+    ///
+    /// Without `--follow`, a crash report is shortened to its cause and stack trace.
     Logs {
         /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
@@ -158,13 +166,15 @@ pub enum Command {
         #[arg(long)]
         operator: bool,
     },
-    /// Show each member's throughput, CPU, memory, clients and lag.
+    /// Show each member's load, and the commands, clients and slots that cause it.
+    ///
+    /// Samples all members for 3 s, and adds their slow logs and failed logins. Turns on `cluster-slot-stats-enabled`
+    /// for that time, unless `spec.config` sets it.
     Top {
         /// Cluster name.
         #[arg(value_parser = parse_cluster_name)]
         name: String,
-        /// Show shard load, the hottest slots and the next rebalancing round instead. Requires
-        /// `spec.balance`.
+        /// Show shard load, the hottest slots and, with `spec.balance`, the next rebalancing round instead.
         #[arg(long)]
         slots: bool,
     },
@@ -309,6 +319,17 @@ pub struct StatusArguments {
     /// Timeout for `--until`, such as `60s`, `5m` or `1h`.
     #[arg(long, value_parser = parse_duration, default_value = "10m")]
     pub timeout: Duration,
+}
+
+/// The arguments of `audit`.
+#[derive(Args, Clone, Debug)]
+pub struct AuditArguments {
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Output,
+    /// Exit with 1 only for these kinds of findings. Can be repeated or comma-separated.
+    #[arg(long, value_enum, value_name = "KIND", value_delimiter = ',')]
+    pub fail_on: Vec<Category>,
 }
 
 /// The arguments of `plan`.

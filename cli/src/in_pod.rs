@@ -24,14 +24,26 @@ use valkey_cluster_core::resources::valkey_conf::SOCKET;
 use crate::connection::{Connection, describe_error};
 use crate::logins::Login;
 
-/// Wrapper script that reads the header from [`stdin_header`], prints a start marker and runs
-/// `valkey-cli`. The plugin hides anything that the terminal echoes before the marker.
-const WRAPPER_SCRIPT: &str = r#"IFS= read -r VALKEYCLI_AUTH; read -r length
+/// The start of every script: reads the header from [`stdin_header`], and prints a start marker. The plugin hides
+/// anything that the terminal echoes before the marker.
+const LOGIN_SCRIPT: &str = r#"IFS= read -r VALKEYCLI_AUTH; read -r length
 if [ -n "$VALKEYCLI_AUTH" ]; then REDISCLI_AUTH=$VALKEYCLI_AUTH; export VALKEYCLI_AUTH REDISCLI_AUTH
 else unset VALKEYCLI_AUTH; fi
 printf '\036'
-if [ -z "$length" ]; then exec valkey-cli "$@"; fi
+"#;
+
+/// Runs `valkey-cli` with the script's arguments.
+const CLI_SCRIPT: &str = r#"if [ -z "$length" ]; then exec valkey-cli "$@"; fi
 head -c "$length" | valkey-cli "$@""#;
+
+/// Sends the commands in `$1`, waits for `$2` seconds, and sends those in `$3`. The other arguments are for
+/// `valkey-cli`. The output is held back, so that all commands run even if the plugin is interrupted.
+const ROUNDS_SCRIPT: &str = r#"first=$1 pause=$2 second=$3; shift 3
+replies=$(printf %s "$first" | valkey-cli "$@"; sleep "$pause"; printf %s "$second" | valkey-cli "$@")
+printf '%s\n' "$replies""#;
+
+/// The message of the `PING` that follows each command in a round, to show where its reply ends.
+const END_OF_REPLY: &str = "--end--";
 
 /// The control character that the script prints once it has read the password.
 pub const START_MARKER: u8 = 0x1e;
@@ -75,8 +87,12 @@ pub async fn wait_for_exit(
 
 /// Returns the command that starts `valkey-cli` with these arguments.
 pub fn valkey_cli_command(arguments: &[String]) -> Vec<String> {
-    let wrapper = ["sh", "-c", WRAPPER_SCRIPT, "valkey-cli"].map(str::to_owned);
-    wrapper.into_iter().chain(arguments.iter().cloned()).collect()
+    script_command(CLI_SCRIPT, arguments.iter().map(String::as_str))
+}
+
+fn script_command<'a>(script: &str, arguments: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let shell = ["sh", "-c", &[LOGIN_SCRIPT, script].concat(), "valkey-cli"].map(str::to_owned);
+    shell.into_iter().chain(arguments.into_iter().map(str::to_owned)).collect()
 }
 
 /// Returns the parameters for attaching to the server container.
@@ -147,7 +163,7 @@ impl Nodes {
             .await
     }
 
-    /// Like [`Nodes::of`], but uses the operator user, which can also read slot statistics.
+    /// Like [`Nodes::of`], but uses the operator user, which can also read the slow log, the clients and slot statistics.
     pub async fn as_operator(connection: &Connection, cluster: &ValkeyCluster) -> Self {
         Self::with_system_user(connection, cluster, |passwords| Login::new(OPERATOR_USER, passwords.operator))
             .await
@@ -194,21 +210,53 @@ impl Nodes {
     /// # Errors
     /// If the exec permission is missing, or `valkey-cli` times out.
     pub async fn run(&self, pod: &str, login: &Login, arguments: &[&str]) -> Result<CliOutput, NoReply> {
-        let user = login.user.iter().flat_map(|user| ["--user", user]);
-        let arguments: Vec<String> = user.chain(arguments.iter().copied()).map(str::to_owned).collect();
+        let command = script_command(CLI_SCRIPT, login.arguments().chain(arguments.iter().copied()));
+        self.exec(pod, login, command).await
+    }
+
+    /// Sends two rounds of commands with a pause between them, and returns the replies by round. A reply is JSON,
+    /// except for an error (`error:"…"`) and the text of `INFO` and `CLIENT LIST`.
+    ///
+    /// # Errors
+    /// If the exec permission is missing, or the node does not reply to all commands in time.
+    pub async fn query_twice(
+        &self,
+        pod: &str,
+        rounds: [&[String]; 2],
+        pause: Duration,
+    ) -> Result<[Vec<String>; 2]> {
+        let [first, second] = rounds.map(|commands| {
+            commands.iter().flat_map(|c| [c, "\nping ", END_OF_REPLY, "\n"]).collect::<String>()
+        });
+        let seconds = pause.as_secs().to_string();
+        let arguments = [&first, &seconds, &second, "-s", SOCKET, "-2", "--json"];
+        let command = script_command(ROUNDS_SCRIPT, arguments.into_iter().chain(self.login.arguments()));
+        let output = self.exec(pod, &self.login, command).await.with_context(|| pod.to_owned())?;
+        let separator = format!("\n\"{END_OF_REPLY}\"\n");
+        let mut replies: Vec<String> =
+            output.replies.split_terminator(&separator).map(str::to_owned).collect();
+        if replies.len() != rounds[0].len() + rounds[1].len() {
+            let error = output.replies.lines().find_map(|line| line.strip_prefix("error:"));
+            bail!("{pod} did not reply to every command: {}", error.unwrap_or(output.errors.trim()));
+        }
+        let second = replies.split_off(rounds[0].len());
+        Ok([replies, second])
+    }
+
+    async fn exec(&self, pod: &str, login: &Login, command: Vec<String>) -> Result<CliOutput, NoReply> {
         let input = stdin_header(&login.password, None);
         let execution = async {
-            let mut process =
-                self.pods.exec(pod, valkey_cli_command(&arguments), &attach_params(false)).await?;
-            let (mut replies, mut errors) = (String::new(), String::new());
+            let mut process = self.pods.exec(pod, command, &attach_params(false)).await?;
+            let (mut replies, mut errors) = (Vec::new(), String::new());
             let streams = process.stdin().zip(process.stdout()).zip(process.stderr());
             let exchange = async {
                 let ((mut stdin, mut stdout), mut stderr) = streams.ok_or(std::io::ErrorKind::BrokenPipe)?;
                 stdin.write_all(input.as_bytes()).await?;
-                tokio::try_join!(stdout.read_to_string(&mut replies), stderr.read_to_string(&mut errors))
+                tokio::try_join!(stdout.read_to_end(&mut replies), stderr.read_to_string(&mut errors))
                     .map(drop)
             };
             wait_for_exit(&mut process, exchange).await.map_err(|why| NoReply::Failed(format!("{why:#}")))?;
+            let replies = String::from_utf8_lossy(&replies);
             Ok(CliOutput { replies: replies.trim_start_matches(char::from(START_MARKER)).to_owned(), errors })
         };
         tokio::time::timeout(self.command_timeout, execution)
@@ -222,6 +270,9 @@ impl Nodes {
     /// If [`Nodes::reply`] fails, or the node rejects the command.
     pub async fn query(&self, pod: &str, args: &[&str]) -> Result<String> {
         let reply = self.reply(pod, args).await.with_context(|| pod.to_owned())?;
+        if reply.starts_with("BUSY") {
+            bail!("{pod} is blocked by a script or function; kubectl valkey status says how to stop it");
+        }
         if ["NOAUTH", "NOPERM", "ERR", "WRONGPASS"].iter().any(|error| reply.starts_with(error)) {
             let error = reply.lines().next().unwrap_or_default();
             let why = match (self.is_default_user_restricted, &self.login.user) {

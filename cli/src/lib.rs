@@ -5,9 +5,11 @@
 //! objects to text, so they can be tested against golden files. Side effects belong in `commands`.
 
 pub mod access;
+pub mod activity;
 pub mod advice;
 mod arg_values;
 pub mod args;
+pub mod audit;
 pub mod check_result;
 pub mod checks;
 pub mod client_path;
@@ -19,6 +21,7 @@ pub mod effective_spec;
 pub mod egress;
 pub mod failure;
 pub mod forecast;
+pub mod hot_spots;
 pub mod in_pod;
 pub mod kube_selection;
 pub mod layouts;

@@ -83,13 +83,7 @@ pub async fn read_load(connection: &Connection, cluster: &ValkeyCluster) -> Know
 /// Returns why the cluster's load is not being measured, if its spec or status shows a reason.
 pub fn unmeasured_reason(cluster: &ValkeyCluster) -> Option<String> {
     if cluster.spec.balance.is_none() {
-        return Some(format!(
-            "the operator only measures it if spec.balance is set; to measure it without moving slots, run: \
-             kubectl patch vkc {} -n {} --type=merge -p '{{\"spec\": {{\"balance\": {{\"by\": \"CPU\", \
-             \"mode\": \"Report\"}}}}}}'",
-            cluster.name_any(),
-            cluster.namespace().unwrap_or_default()
-        ));
+        return Some("it only measures the load if spec.balance is set".to_owned());
     }
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let no_statistics =

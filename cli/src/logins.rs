@@ -28,6 +28,11 @@ impl Login {
     pub fn new(user: &str, password: String) -> Self {
         Self { user: Some(user.to_owned()), password }
     }
+
+    /// Returns the arguments for `valkey-cli`.
+    pub fn arguments(&self) -> impl Iterator<Item = &str> {
+        self.user.iter().flat_map(|user| ["--user", user])
+    }
 }
 
 /// A user that an application could log in as.

@@ -95,6 +95,10 @@ pub const COMMANDS: &[CommandPermissions] = &[
                   namespaces and pods; with a memory limit, list pods",
         ..required_permissions("check", &[READ_CLUSTER])
     },
+    CommandPermissions {
+        outside_namespace: "without -n, list valkeyclusters in all namespaces",
+        ..required_permissions("audit", &[LIST_CLUSTERS])
+    },
     required_permissions("pause", &[PATCH_CLUSTER]),
     required_permissions("resume", &[PATCH_CLUSTER]),
     required_permissions("restart", &[PATCH_CLUSTER]),

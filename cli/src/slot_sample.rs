@@ -1,19 +1,13 @@
-//! Samples slot load directly from the primaries, for users without access to the operator.
+//! Computes the load per slot from two readings of a primary's counters. Does no I/O.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use futures::future::try_join_all;
 use serde_json::Value;
-use valkey_cluster_core::api::ValkeyCluster;
-use valkey_cluster_core::model::Shard;
+use valkey_cluster_core::model::{SLOTS, Shard};
 
-use crate::connection::Connection;
-use crate::in_pod::Nodes;
-
-/// Time between the two readings of the slot counters from which the load is computed.
-pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
+/// The number of slots in one query. Reading them all at once would block a node for over 10 ms.
+const SLOTS_PER_QUERY: u16 = 1024;
 
 /// The load of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,34 +27,10 @@ pub struct SlotLoad {
 /// The `CLUSTER SLOT-STATS` counters, keyed by slot and counter name.
 type Counters = BTreeMap<u16, BTreeMap<String, u64>>;
 
-/// Returns the load of all slots.
-///
-/// # Errors
-/// If a primary cannot be queried.
-pub async fn sample_slots(connection: &Connection, cluster: &ValkeyCluster) -> Result<Vec<SlotLoad>> {
-    let nodes = &Nodes::as_operator(connection, cluster).await;
-    let topology = cluster.status.iter().flat_map(|status| &status.topology);
-    let primaries =
-        topology.filter_map(|t| Some((Shard(t.shard.try_into().ok()?), &t.primary.as_ref()?.pod)));
-    let sample = |(shard, pod)| sample_primary(nodes, shard, String::as_str(pod));
-    let slots = try_join_all(primaries.map(sample)).await?.concat();
-    ensure!(!slots.is_empty(), "the status lists no primary with slots");
-    Ok(slots)
-}
-
-async fn sample_primary(nodes: &Nodes, shard: Shard, pod: &str) -> Result<Vec<SlotLoad>> {
-    let command = ["-2", "--json", "cluster", "slot-stats", "slotsrange", "0", "16383"];
-    let began = Instant::now();
-    let before = nodes.query(pod, &command).await?;
-    tokio::time::sleep(SAMPLE_INTERVAL).await;
-    let elapsed = began.elapsed();
-    let after = nodes.query(pod, &command).await?;
-    load_between(shard, (&before, &after), elapsed).with_context(|| {
-        format!(
-            "{pod} rejected CLUSTER SLOT-STATS; if the default user is restricted, the plugin \
-             requires permission to get secrets"
-        )
-    })
+/// Returns the commands that read the counters of all of a node's slots.
+pub fn slot_queries() -> impl Iterator<Item = String> {
+    let firsts = (0..SLOTS).step_by(SLOTS_PER_QUERY.into());
+    firsts.map(|first| format!("cluster slot-stats slotsrange {first} {}", first + SLOTS_PER_QUERY - 1))
 }
 
 /// Computes the load from two `CLUSTER SLOT-STATS` replies in JSON; `None` if either is an error.

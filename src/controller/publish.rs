@@ -118,6 +118,15 @@ fn cluster_gauges(plan: &Plan, report: &Report) -> ClusterGauges {
             .map(|r| ([r.shard.to_string(), r.pod.to_string(), r.worker.to_string()], r.lag))
             .collect(),
         is_backup_due: report.gauges.backup.map(|backup| backup.is_due),
+        last_verification: report.gauges.backup.and_then(|backup| backup.last_verification),
+        is_backup_damaged: report.gauges.backup.map(|backup| backup.is_damaged),
+        failing_writes: report
+            .gauges
+            .failing_writes
+            .iter()
+            .map(|(shard, reason)| [shard.to_string(), reason.to_string()])
+            .collect(),
+        recent_failures: report.gauges.recent_failures,
     }
 }
 

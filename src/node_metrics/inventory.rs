@@ -1,7 +1,9 @@
 //! Lists the clusters and nodes to scrape.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -65,7 +67,9 @@ impl Inventory for OperatorInventory {
         let cluster = self.ctx.stores.clusters.get(&ObjectRef::new(name).within(namespace))?;
         let key = key_of(&cluster)?;
         let shared = self.ctx.memory.shared_access(&key.uid)?;
-        let nodes = self.ctx.pods_of(&key.uid).iter().map(|pod| self.node(&key, pod)).collect();
+        let slowest_replies = self.ctx.monitors.slowest_replies(&key);
+        let nodes =
+            self.ctx.pods_of(&key.uid).iter().map(|pod| self.node(&key, pod, &slowest_replies)).collect();
         Some(Cluster { nodes, access: shared.options, pool: shared.connections })
     }
 
@@ -80,7 +84,7 @@ impl Inventory for OperatorInventory {
 }
 
 impl OperatorInventory {
-    fn node(&self, key: &ClusterKey, pod: &Pod) -> Node {
+    fn node(&self, key: &ClusterKey, pod: &Pod, slowest_replies: &BTreeMap<PodUid, Duration>) -> Node {
         let status = pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Running"));
         let ip = status.and_then(|status| status.pod_ip.as_ref()?.parse::<IpAddr>().ok());
         let member = NodeLabels {
@@ -95,6 +99,7 @@ impl OperatorInventory {
             member,
             address: ip.map(|ip| SocketAddr::new(ip, self.ctx.ports.client)),
             connected: self.ctx.monitors.is_up(key, &uid),
+            slowest_reply: slowest_replies.get(&uid).copied(),
         }
     }
 }

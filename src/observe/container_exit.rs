@@ -1,4 +1,4 @@
-//! Derives from a Pod's status when its server exited, how long it ran and whether it was killed.
+//! Derives from a Pod's status when its server exited, how long it ran and why it ended.
 //! Performs no I/O.
 //!
 //! Kubernetes does not always report this. A container that failed to start (`StartError`) has a start
@@ -8,11 +8,9 @@
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use crate::model::crash::{SIGKILL, describe_signal, signal_of};
 use crate::model::{Moment, Phase};
-
-/// Exit code after SIGKILL: 128 + 9. An OOM kill produces this code whichever reason is reported
-/// (`OOMKilled`, `Error` or `ContainerStatusUnknown`).
-const SIGKILL_EXIT_CODE: i32 = 137;
+use crate::valkey::protocol::crash_report::without_user_data;
 
 /// Returns the phase of a Pod whose server has exited.
 pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> Phase {
@@ -31,9 +29,23 @@ pub(super) fn phase_after_exit(status: &PodStatus, termination: Option<&Containe
 /// Whether the server was ended by SIGKILL (for example an OOM kill), or the kubelet evicted its Pod.
 pub(super) fn was_killed(status: &PodStatus, termination: Option<&ContainerStateTerminated>) -> bool {
     let by_signal = |e: &ContainerStateTerminated| {
-        e.exit_code == SIGKILL_EXIT_CODE || e.reason.as_deref() == Some("OOMKilled")
+        signal_of(e.exit_code) == Some(SIGKILL) || e.reason.as_deref() == Some("OOMKilled")
     };
     termination.is_some_and(by_signal) || status.reason.as_deref() == Some("Evicted")
+}
+
+/// Returns the signal that ended the server. Otherwise returns its configuration error or last log line, from the
+/// termination message. After a signal, that line could be an argument from an unfinished crash report.
+pub(super) fn describe_exit(termination: &ContainerStateTerminated) -> Option<String> {
+    if let Some(signal) = signal_of(termination.exit_code) {
+        return Some(describe_signal(signal));
+    }
+    let log = without_user_data(termination.message.as_deref()?);
+    let text = match log.find("FATAL CONFIG FILE ERROR") {
+        Some(start) => log.get(start..)?,
+        None => log.trim_end().lines().next_back()?,
+    };
+    Some(text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(300).collect())
 }
 
 /// Returns the latest timestamp in the status.
@@ -98,5 +110,16 @@ mod tests {
         let rejected_by_kubelet =
             json!({ "phase": "Failed", "reason": "OutOfmemory", "startTime": "2026-01-02T03:04:05Z" });
         assert_eq!(read(json!(null), rejected_by_kubelet), (5, 0, false));
+    }
+
+    #[test]
+    fn last_line_of_a_crash_is_never_quoted() {
+        let describe = |code: i32| {
+            let termination = json!({ "exitCode": code, "message": "argc: 2\nargv[1]: \"hunter2\"" });
+            describe_exit(&serde_json::from_value(termination).unwrap())
+        };
+        assert_eq!(describe(139).as_deref(), Some("signal 11 (SIGSEGV)"));
+        assert_eq!(describe(137).as_deref(), Some("signal 9 (SIGKILL)"));
+        assert_eq!(describe(1), None);
     }
 }

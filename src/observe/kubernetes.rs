@@ -11,6 +11,7 @@ use kube::ResourceExt;
 
 use super::pod_resources::{self, server_status};
 use super::{container_exit, pod_identity};
+use crate::model::crash::CrashLog;
 use crate::model::pod::RoleLabel;
 use crate::model::{
     Fingerprint, Moment, Phase, Pod, PodName, PodPlacement, PodProblem, PodUid, Revision, WorkerName, Zone,
@@ -78,6 +79,8 @@ pub fn observed_pod(pod: &KubePod) -> Option<Pod> {
         created: pod.metadata.creation_timestamp.as_ref().map_or_else(Moment::default, |t| to_moment(t.0)),
         problem: pod_problem(&status),
         killed: container_exit::was_killed(&status, server_termination(&status)),
+        exit_code: server_termination(&status).map(|termination| termination.exit_code),
+        crash_log: CrashLog::Absent,
     })
 }
 
@@ -159,7 +162,7 @@ fn pod_problem(status: &PodStatus) -> Option<PodProblem> {
         if let Some(termination) = &state.terminated {
             return Some(to_problem(
                 termination.reason.as_ref(),
-                termination.message.as_deref().map(termination_message).as_ref(),
+                container_exit::describe_exit(termination).as_ref(),
             ));
         }
         if let Some(waiting) = state
@@ -188,16 +191,6 @@ fn sidecar_problem(container: &ContainerStatus) -> Option<PodProblem> {
     let detail = waiting.message.as_deref().unwrap_or(&reason).trim().to_owned();
     let message = format!("container {}: {detail}", container.name);
     (!STARTUP_REASONS.contains(&reason.as_str())).then_some(PodProblem { reason, message })
-}
-
-/// Extracts the cause of a crash from the termination message, which holds the tail of the log. Returns
-/// Valkey's configuration error if there is one, and otherwise the last line.
-fn termination_message(log: &str) -> String {
-    let text = match log.find("FATAL CONFIG FILE ERROR") {
-        Some(start) => log.get(start..).unwrap_or(log),
-        None => log.trim_end().lines().next_back().unwrap_or_default(),
-    };
-    text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(300).collect()
 }
 
 /// The message that a kubelet sets on its Node as soon as a shutdown begins. Pods only get the

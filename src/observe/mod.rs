@@ -7,6 +7,7 @@
 mod addresses;
 pub mod certificates;
 mod container_exit;
+mod crash_logs;
 mod creation_defaults;
 mod deletion_policy;
 mod failed_reads;
@@ -118,6 +119,7 @@ async fn observe_members(
     // Load the credentials, Pods and certificates needed to connect to the nodes.
     secrets::ensure_credentials(ctx, &spec, memory).await?;
     let mut cached = members::cached_pods(ctx, &spec.key, &mut memory.first_images);
+    crash_logs::add_crash_logs(ctx, &spec.key.namespace, &mut cached.pods, &mut memory.crash_logs);
     certificates::ensure_transport(ctx, &spec, &cached.pods, now, memory).await;
 
     // Probe the nodes.
@@ -206,6 +208,8 @@ fn monitor_state(ctx: &Ctx, spec: &Desired, memory: &ClusterMemory) -> MonitorSt
         late_reply_at: ctx.monitors.late_reply_at(&spec.key, ctx.clock.now()),
         last_contacts: ctx.monitors.last_contacts(&spec.key),
         offsets: ctx.monitors.offsets(&spec.key, ctx.clock.now()),
+        unanswered_since: ctx.monitors.unanswered_since(&spec.key, ctx.clock.now()),
+        symptoms: ctx.monitors.symptoms(&spec.key),
         own_worker: ctx.own_worker.get().cloned(),
         guards: memory.connections.guards.states(),
     }

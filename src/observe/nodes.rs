@@ -16,6 +16,7 @@ use crate::model::{
     Desired, Moment, NodeId, NodeReport, ObservationHistory, Observed, Phase, Pod, PodName, PodUid,
     RecordedState, Snapshot, valkey_config,
 };
+use crate::plan::analysis::journal::is_confirmation_overdue;
 use crate::resources::system_users::{NO_EVICT_PERMISSION, operator_may};
 use crate::state::ClusterMemory;
 use crate::state::context::Ctx;
@@ -158,6 +159,10 @@ pub(super) fn update_monitors(ctx: &Ctx, snapshot: &Snapshot, memory: &mut Clust
     let pods = snapshot.kubernetes.pods.values();
     let levels = pods.filter_map(|pod| Some((pod.uid.clone(), snapshot.pressure_levels(pod)?))).collect();
     ctx.monitors.set_pressure_levels(&snapshot.desired.key, &levels);
+    let is_overdue = |shard| is_confirmation_overdue(snapshot, &memory.history.observations.lag, shard);
+    let overdue = snapshot.kubernetes.pods.values().filter(|pod| is_overdue(pod.shard));
+    ctx.monitors
+        .set_overdue_confirmations(&snapshot.desired.key, &overdue.map(|pod| pod.uid.clone()).collect());
     ctx.monitors.watch_peers(&snapshot.desired.key, snapshot.desired.failover.mode == FailoverMode::Safe);
     ctx.monitors.set_short_ping_interval(&snapshot.desired.key, interval_after_late_reply_ms(snapshot));
 }

@@ -52,6 +52,7 @@ impl PassHistory {
     pub fn record_result(&mut self, result: &StepResult, now: Moment) {
         let step = &result.proposal.step;
         self.observations.record_outcome(step, &result.outcome, now);
+        self.observations.outages.record_result(result, now);
         match &result.outcome {
             Outcome::Done => {
                 self.failures.record_success(step);

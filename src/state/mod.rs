@@ -18,7 +18,7 @@ pub mod user_secrets;
 pub mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -26,6 +26,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::api::ValkeyClusterStatus;
 use crate::model::balance::LoadFacts;
+use crate::model::crash::CrashLog;
 use crate::model::deletion_policy::PolicyProblem;
 use crate::model::functions::NodeLibraries;
 use crate::model::reach::Reach;
@@ -74,6 +75,8 @@ pub struct ClusterMemory {
     pub traffic: SlotTraffic,
     /// When Kubernetes events were last read, and the problem they reported for each Pod that is slow to start.
     pub slow_starts: (Moment, BTreeMap<PodUid, PodProblem>),
+    /// The logs of crashed Pods.
+    pub crash_logs: CrashLogs,
     /// When the deletion protection policy was last read, and its problem.
     pub deletion_policy: Option<(Moment, Option<PolicyProblem>)>,
     /// When this cluster last tried to read the identity of the Kubernetes cluster.
@@ -92,6 +95,9 @@ pub struct ClusterMemory {
     /// Whether the process is exiting and cannot wait for the API server.
     pub is_last_pass: bool,
 }
+
+/// What each crashed Pod's log says, once a background task has read it.
+pub type CrashLogs = BTreeMap<PodUid, Arc<OnceLock<CrashLog>>>;
 
 /// Open connections to the nodes.
 #[derive(Debug, Default)]

@@ -30,6 +30,13 @@ const LAST_BACKUP_HELP: &str =
     "Completion time of the latest successful backup. Subtract it from `time()` to get its age.";
 const BACKUP_DUE_HELP: &str =
     "1 from when a backup is scheduled or requested until one succeeds, otherwise 0.";
+const LAST_VERIFICATION_HELP: &str = "When the newest backup of the time last passed its verification.";
+const BACKUP_DAMAGED_HELP: &str = "1 from a failed verification of the newest backup until one passes, and for an \
+    hour after any backup was found damaged, otherwise 0.";
+const WRITES_FAILING_HELP: &str =
+    "1 while a shard rejects or stalls writes, with the status reason. Other shards have no series.";
+const RECENT_FAILURES_HELP: &str = "Unexpected exits and unplanned failovers in the last hour, from `status.history`. \
+    Those within 5 s count as one.";
 const JOURNAL_LAG_HELP: &str = "Age of the oldest write that continuous backup cannot restore yet. While a \
     shard is not being recorded, or after a gap until the next backup, this is the time since the last \
     recovery point.";
@@ -59,6 +66,14 @@ pub struct ClusterGauges {
     pub last_backup: Option<i64>,
     /// Whether a scheduled or requested backup is outstanding, or `None` without `spec.backup`.
     pub is_backup_due: Option<bool>,
+    /// When a backup last passed its verification in Unix seconds, or `None` if none has.
+    pub last_verification: Option<i64>,
+    /// Whether a backup has failed its verification, or `None` without `spec.backup`.
+    pub is_backup_damaged: Option<bool>,
+    /// The shard and reason wherever writes fail.
+    pub failing_writes: BTreeSet<[String; 2]>,
+    /// Unexpected exits and unplanned failovers in the last hour.
+    pub recent_failures: i64,
     /// Age in seconds of the oldest write that continuous backup has not stored yet, or `None` without
     /// continuous backup.
     pub journal_lag: Option<i64>,
@@ -82,6 +97,10 @@ pub(super) struct GaugeFamilies {
     expires: IntGaugeVec,
     last_backup: IntGaugeVec,
     backup_due: IntGaugeVec,
+    last_verification: IntGaugeVec,
+    backup_damaged: IntGaugeVec,
+    writes_failing: IntGaugeVec,
+    recent_failures: IntGaugeVec,
     journal_lag: IntGaugeVec,
     unconfirmed: IntGaugeVec,
     lag_seconds: IntGaugeVec,
@@ -102,6 +121,7 @@ struct ExportedLabels {
     members: BTreeSet<String>,
     loads: BTreeSet<Shard>,
     replicas: BTreeSet<[String; 3]>,
+    failing_writes: BTreeSet<[String; 2]>,
 }
 
 impl GaugeFamilies {
@@ -119,6 +139,10 @@ impl GaugeFamilies {
             expires: gauge("certificate_expires_timestamp_seconds", EXPIRES_HELP, &[])?,
             last_backup: gauge("last_backup_timestamp_seconds", LAST_BACKUP_HELP, &[])?,
             backup_due: gauge("backup_due", BACKUP_DUE_HELP, &[])?,
+            last_verification: gauge("last_verification_timestamp_seconds", LAST_VERIFICATION_HELP, &[])?,
+            backup_damaged: gauge("backup_damaged", BACKUP_DAMAGED_HELP, &[])?,
+            writes_failing: gauge("writes_failing", WRITES_FAILING_HELP, &["shard", "reason"])?,
+            recent_failures: gauge("recent_failures", RECENT_FAILURES_HELP, &[])?,
             journal_lag: gauge("journal_lag_seconds", JOURNAL_LAG_HELP, &[])?,
             unconfirmed: gauge("unconfirmed_write_age_seconds", UNCONFIRMED_HELP, &[])?,
             lag_seconds: gauge("replication_lag_seconds", LAG_SECONDS_HELP, &REPLICA_LABELS)?,
@@ -134,6 +158,7 @@ impl GaugeFamilies {
             &self.blocked,
             &self.shards,
             &self.members,
+            &self.writes_failing,
             &self.lag_seconds,
             &self.lag_bytes,
         ];
@@ -143,12 +168,15 @@ impl GaugeFamilies {
 
     /// Returns the gauges that have no extra label and that `export` sets, in the same order as its `values`
     /// array.
-    fn single_gauges(&self) -> [&IntGaugeVec; 6] {
+    fn single_gauges(&self) -> [&IntGaugeVec; 9] {
         [
             &self.spread,
             &self.expires,
             &self.last_backup,
             &self.backup_due,
+            &self.last_verification,
+            &self.backup_damaged,
+            &self.recent_failures,
             &self.journal_lag,
             &self.unconfirmed,
         ]
@@ -163,11 +191,15 @@ impl GaugeFamilies {
         replace_series(&self.members, namespace, cluster, &mut old.members, &gauges.members);
         self.load.export(namespace, cluster, &mut old.loads, gauges.load.as_ref());
         self.export_lags(namespace, cluster, &mut old.replicas, &gauges.replica_lags);
+        self.export_failing_writes(namespace, cluster, &mut old.failing_writes, &gauges.failing_writes);
         let values = [
             Some(gauges.worker_spread),
             gauges.certificate_expires,
             gauges.last_backup,
             gauges.is_backup_due.map(i64::from),
+            gauges.last_verification,
+            gauges.is_backup_damaged.map(i64::from),
+            Some(gauges.recent_failures),
             gauges.journal_lag,
             gauges.unconfirmed_write_age,
         ];
@@ -195,6 +227,21 @@ impl GaugeFamilies {
         });
     }
 
+    /// Replaces the series of a cluster's shards in which writes fail. `exported` tracks their label values.
+    fn export_failing_writes(
+        &self,
+        namespace: &str,
+        cluster: &str,
+        exported: &mut BTreeSet<[String; 2]>,
+        failing: &BTreeSet<[String; 2]>,
+    ) {
+        for series in exported.union(failing) {
+            let labels = cluster_labels(namespace, cluster, &series.each_ref().map(String::as_str));
+            set_or_remove(&self.writes_failing, &labels, failing.contains(series).then_some(1));
+        }
+        exported.clone_from(failing);
+    }
+
     /// Replaces a cluster's condition series.
     pub(super) fn set_conditions(&self, namespace: &str, cluster: &str, conditions: &[Condition]) {
         let current = conditions.iter().map(|c| (c.type_.clone(), i64::from(c.status == "True"))).collect();
@@ -220,6 +267,7 @@ impl GaugeFamilies {
         replace_series(&self.members, namespace, cluster, &mut old.members, &empty);
         self.load.export(namespace, cluster, &mut old.loads, None);
         self.export_lags(namespace, cluster, &mut old.replicas, &BTreeMap::new());
+        self.export_failing_writes(namespace, cluster, &mut old.failing_writes, &BTreeSet::new());
         for gauge in self.single_gauges() {
             let _ = gauge.remove_label_values(&cluster_labels(namespace, cluster, &[]));
         }

@@ -52,18 +52,26 @@ tests:
   - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyJournalBehind", cluster="b"}', value: 1}]}
   - {eval_time: 30m, expr: *firing}
 
-- name: writes that stay unconfirmed, with a working journal and with a broken one
+- name: a broken journal, with and without clients that wait for it
   interval: 1m
   input_series:
   - *leader
-  - {series: 'valkey_operator_unconfirmed_write_age_seconds{valkey_namespace="a", valkey_cluster="b"}', values: 0+60x20}
-  - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="b"}', values: 1x20}
-  - {series: 'valkey_operator_unconfirmed_write_age_seconds{valkey_namespace="a", valkey_cluster="c"}', values: 0+60x20}
+  - {series: 'valkey_operator_writes_failing{valkey_namespace="a", valkey_cluster="b", shard="0", reason="WritesUnconfirmed"}', values: 1x20}
+  - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="b"}', values: 0+60x20}
   - {series: 'valkey_operator_journal_lag_seconds{valkey_namespace="a", valkey_cluster="c"}', values: 0+60x20}
   promql_expr_test:
-  - {eval_time: 5m, expr: *firing}
   - eval_time: 15m
     expr: *firing
     exp_samples:
-    - {labels: '{alertname="ValkeyWritesUnconfirmed", cluster="b"}', value: 1}
+    - {labels: '{alertname="ValkeyWritesFailing", cluster="b", shard="0", reason="WritesUnconfirmed"}', value: 1}
     - {labels: '{alertname="ValkeyJournalBehind", cluster="c"}', value: 1}
+
+- name: a damaged backup
+  interval: 1m
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_backup_damaged{valkey_namespace="a", valkey_cluster="b"}', values: 0x4 1x9 0x9}
+  promql_expr_test:
+  - {eval_time: 4m, expr: *firing}
+  - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyBackupDamaged", cluster="b"}', value: 1}]}
+  - {eval_time: 16m, expr: *firing}

@@ -6,10 +6,10 @@ tests:
   interval: 30s
   input_series:
   - &leader {series: valkey_operator_leader, values: 1x400}
-  - {series: 'valkey_operator_shards{valkey_namespace="a", valkey_cluster="b", state="lost"}', values: 0x3 1 0x5 1x5 0x5}
+  - {series: 'valkey_operator_writes_failing{valkey_namespace="a", valkey_cluster="b", shard="1", reason="PrimaryLost"}', values: _x4 1 stale _x5 1x5 stale}
   promql_expr_test:
   - &silent {eval_time: 3m, expr: &firing 'sum by (alertname, cluster, code, shard, pod, reason) (ALERTS{alertstate="firing"})'}
-  - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyShardDown", cluster="b"}', value: 1}]}
+  - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyWritesFailing", cluster="b", shard="1", reason="PrimaryLost"}', value: 1}]}
   - {eval_time: 10m, expr: *firing}
 
 - name: the first and the second loss of data, each reported by another leader
@@ -55,10 +55,11 @@ tests:
   input_series:
   - *leader
   - {series: 'valkey_operator_shards{valkey_namespace="a", valkey_cluster="b", state="lost"}', values: 1x100}
+  - {series: 'valkey_operator_writes_failing{valkey_namespace="a", valkey_cluster="b", shard="1", reason="PrimaryLost"}', values: 1x100}
   - {series: 'valkey_operator_members{valkey_namespace="a", valkey_cluster="b", state="pending"}', values: 1x100}
   - {series: 'valkey_operator_members{valkey_namespace="a", valkey_cluster="b", state="ready"}', values: 2x100}
   promql_expr_test:
-  - {eval_time: 40m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyShardDown", cluster="b"}', value: 1}]}
+  - {eval_time: 40m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyWritesFailing", cluster="b", shard="1", reason="PrimaryLost"}', value: 1}]}
 
 - name: a replica that never gets in sync
   interval: 30s
@@ -102,7 +103,7 @@ tests:
     - {labels: '{alertname="ValkeyChangeBlocked", cluster="c", code="BackingOff"}', value: 1}
   - {eval_time: 30m, expr: *firing}
 
-- name: a fence that stays tripped, as reported by both operator Pods
+- name: a fence that stays tripped while no leader reports the reason
   interval: 30s
   input_series:
   - *leader
@@ -110,5 +111,24 @@ tests:
   - {series: 'valkey_operator_fences_tripped{valkey_namespace="a", valkey_cluster="b", pod="y"}', values: _x11 1x5 stale}
   promql_expr_test:
   - *silent
-  - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyFenceTripped", cluster="b"}', value: 1}]}
+  - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyWritesFailing", cluster="b", reason="FenceTripped"}', value: 1}]}
   - {eval_time: 10m, expr: *firing}
+
+- name: a tripped fence that the leader reports too
+  interval: 30s
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_fences_tripped{valkey_namespace="a", valkey_cluster="b"}', values: 1x20}
+  - {series: 'valkey_operator_writes_failing{valkey_namespace="a", valkey_cluster="b", shard="2", reason="FenceTripped"}', values: 1x20}
+  promql_expr_test:
+  - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyWritesFailing", cluster="b", shard="2", reason="FenceTripped"}', value: 1}]}
+
+- name: one crash, two, and three
+  interval: 30s
+  input_series:
+  - *leader
+  - {series: 'valkey_operator_recent_failures{valkey_namespace="a", valkey_cluster="b"}', values: 1x9 2x9 3x9 0x9}
+  promql_expr_test:
+  - {eval_time: 9m, expr: *firing}
+  - {eval_time: 11m, expr: *firing, exp_samples: [{labels: '{alertname="ValkeyRepeatedFailures", cluster="b"}', value: 1}]}
+  - {eval_time: 16m, expr: *firing}

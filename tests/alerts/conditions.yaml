@@ -14,11 +14,11 @@ tests:
   - {series: 'valkey_operator_condition{valkey_namespace="a", valkey_cluster="grown", condition="Ready"}', values: 1 0x20 1x20}
   - {series: 'valkey_operator_members{valkey_namespace="a", valkey_cluster="grown", state="ready"}', values: 6+1x40}
   - {series: 'valkey_operator_condition{valkey_namespace="a", valkey_cluster="down", condition="Ready"}', values: 1 0x20 1x20}
-  - {series: 'valkey_operator_shards{valkey_namespace="a", valkey_cluster="down", state="lost"}', values: 0 1x20 0x20}
+  - {series: 'valkey_operator_writes_failing{valkey_namespace="a", valkey_cluster="down", shard="0", reason="PrimaryLost"}', values: _ 1x20 stale}
   promql_expr_test:
   - eval_time: 60m
     expr: &firing 'sum by (alertname, cluster, code, shard, pod, reason) (ALERTS{alertstate="firing"})'
-    exp_samples: [&down {labels: '{alertname="ValkeyShardDown", cluster="down"}', value: 1}]
+    exp_samples: [&down {labels: '{alertname="ValkeyWritesFailing", cluster="down", shard="0", reason="PrimaryLost"}', value: 1}]
   - eval_time: 90m
     expr: *firing
     exp_samples: [*down, {labels: '{alertname="ValkeyClusterNotReady", cluster="stuck"}', value: 1}]

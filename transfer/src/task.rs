@@ -21,7 +21,7 @@ use crate::parallel::locked;
 use crate::progress::Progress;
 use crate::rdb_files::load_rdb_files;
 use crate::restore::{check_rewind, restore};
-use crate::verify::verify;
+use crate::verify::{verify, verify_required};
 
 /// Services that the host process provides to a task.
 pub trait Process: Send + Sync {
@@ -49,7 +49,12 @@ pub fn run_task(
             Ok(TransferResult::BackedUp(backup))
         }
         Work::Verify { storage, name } => {
-            verify(&mounts.archive(storage)?, name, progress).map(TransferResult::Verified)
+            let archive = mounts.archive(storage)?;
+            match &task.order.required_backup {
+                Some(required) => verify_required(&archive, required, progress),
+                None => verify(&archive, name, progress),
+            }
+            .map(TransferResult::Verified)
         }
         Work::CheckRewind { storage, to } => {
             let checked = check_rewind(task, &access(BACKUP_USER)?, &mounts.archive(storage)?, *to, progress);

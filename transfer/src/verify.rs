@@ -22,6 +22,15 @@ pub fn verify(archive: &Archive, requested: &str, progress: &Progress) -> Result
     }
 }
 
+/// Like [`verify`], for a backup that is known to have been completed. It counts as damaged if it is gone.
+pub(crate) fn verify_required(archive: &Archive, name: &str, progress: &Progress) -> Result<Verified> {
+    if matches!(archive.manifest(name), Ok(None)) {
+        let damage = Some(format!("it has disappeared from {}", archive.folder));
+        return Ok(Verified { name: name.to_owned(), damage, ..Verified::default() });
+    }
+    verify(archive, name, progress)
+}
+
 fn newest_name(archive: &Archive) -> Result<String> {
     let catalog = archive.catalog()?;
     let readable = catalog.newest_first().next().map(|newest| &newest.name);

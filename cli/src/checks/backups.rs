@@ -14,7 +14,9 @@ use super::needs::prerequisite_finding;
 use super::{Finding, Level};
 use crate::check_result::CheckResult;
 use crate::problems::{cluster_problems, remedy_for};
-use crate::render::backups::{describe_last_backup, describe_next_backup, describe_restore};
+use crate::render::backups::{
+    describe_damage, describe_last_backup, describe_next_backup, describe_restore, describe_verification,
+};
 use crate::render::journal::JournalView;
 use crate::render::status::cluster_arguments;
 use crate::render::text::format_time;
@@ -41,6 +43,12 @@ pub(super) fn check_backups(
         let text = format!("last backup: {last}; next backup: {next}");
         if let Some(newest) = backups.recent.first() {
             findings.push(Finding::new(&name, Level::Ok, text));
+            findings
+                .extend(describe_verification(backups, now).map(|text| Finding::new(&name, Level::Ok, text)));
+            findings.extend(describe_damage(backups, now).map(|text| {
+                let next = remedy_for(&facts.cluster, StatusReason::BackupDamaged.as_str());
+                Finding::new(&name, Level::Warning, text).with_next_step(next.unwrap_or_default())
+            }));
             findings.push(unchecked_storage_finding(&facts.cluster, &newest.name));
             findings.extend(check_changed_secrets(facts, newest.finished_at.0));
         } else if status.restore.is_none() {
@@ -126,7 +134,7 @@ fn check_changed_secrets(facts: &ClusterFacts, last_backup: Timestamp) -> Vec<Fi
 }
 
 /// Whether a cluster has no backups even though it is not a cache (it never evicts keys).
-pub(super) fn is_store_without_backup(desired: &Desired) -> bool {
+pub(crate) fn is_store_without_backup(desired: &Desired) -> bool {
     let evicts = desired.config.get("maxmemory-policy").is_some_and(|policy| !policy.contains("noeviction"));
     !evicts && desired.backup.is_none()
 }

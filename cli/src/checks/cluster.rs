@@ -28,6 +28,7 @@ use super::{Finding, Level};
 use crate::advice::{canary_advice, memory_request_advice, point_in_time_advice};
 use crate::check_result::{EvictionResult, WriteResult};
 use crate::problems::{cluster_problems, remedy_for};
+use crate::render::history::repeated_failures_advice;
 use crate::render::status::{cluster_arguments, describe_loss, pause_condition, replicas_per_shard};
 use crate::render::text::format_count;
 
@@ -74,9 +75,14 @@ pub fn check_cluster(facts: &ClusterFacts, workers: &Known<Vec<Node>>, now: Time
         }
     }
     let memory_advice = desired(&in_effect(&facts.cluster)).ok().as_ref().and_then(memory_request_advice);
-    for advice in [canary_advice(&facts.cluster), point_in_time_advice(&facts.cluster), memory_advice]
-        .into_iter()
-        .flatten()
+    for advice in [
+        repeated_failures_advice(&facts.cluster, now),
+        canary_advice(&facts.cluster),
+        point_in_time_advice(&facts.cluster),
+        memory_advice,
+    ]
+    .into_iter()
+    .flatten()
     {
         findings.push(Finding::new(&name, Level::Warning, advice.problem).with_next_step(advice.next));
     }

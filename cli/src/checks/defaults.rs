@@ -20,6 +20,16 @@ pub(super) fn check_defaults(
     desired: &Desired,
     is_open_to_all: bool,
 ) -> Vec<Finding> {
+    // 0.5.0 stored some of its defaults in the spec, where they look like explicit values.
+    let origin = if desired.defaults.is_none() { "old default: " } else { "" };
+    let finding = |Advice { problem, next, .. }| {
+        Finding::new(&desired.key.name, Level::Warning, format!("{origin}{problem}")).with_next_step(next)
+    };
+    weak_settings(cluster, desired, is_open_to_all).into_iter().map(finding).collect()
+}
+
+/// Returns the settings that [`check_defaults`] warns about.
+pub(crate) fn weak_settings(cluster: &ValkeyCluster, desired: &Desired, is_open_to_all: bool) -> Vec<Advice> {
     let all = [
         single_copy(desired),
         passwordless_users(desired),
@@ -30,12 +40,7 @@ pub(super) fn check_defaults(
         no_borrowed_memory(cluster, desired),
         one_database(desired),
     ];
-    // 0.5.0 stored some of its defaults in the spec, where they look like explicit values.
-    let origin = if desired.defaults.is_none() { "old default: " } else { "" };
-    let finding = |Advice { problem, next, .. }| {
-        Finding::new(&desired.key.name, Level::Warning, format!("{origin}{problem}")).with_next_step(next)
-    };
-    all.into_iter().flatten().map(finding).collect()
+    all.into_iter().flatten().collect()
 }
 
 fn single_copy(desired: &Desired) -> Option<Advice> {

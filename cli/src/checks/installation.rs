@@ -8,6 +8,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use valkey_cluster_core::api::crd;
 use valkey_cluster_core::installation::TOKEN_REFUSED_EXIT_CODE;
+use valkey_cluster_core::installation::rbac::POD_LOGS;
 use valkey_cluster_core::resources::labels::MANAGED_BY;
 
 use super::facts::Installation;
@@ -54,7 +55,10 @@ pub fn check_installation(installed: &Installation, now: Timestamp) -> Vec<Findi
         return findings;
     }
     let denied = installed.missing_permissions.as_deref().unwrap_or_default();
-    findings.extend((is_running && denied.is_empty()).then(|| check_leader(installed, now)));
+    findings.extend(
+        (is_running && denied.iter().all(|permission| is_optional(permission)))
+            .then(|| check_leader(installed, now)),
+    );
     findings.push(match &installed.missing_permissions {
         Ok(_) => check_permissions(denied, &install_step),
         Err(why) => unchecked_finding("operator permissions", why),
@@ -62,9 +66,19 @@ pub fn check_installation(installed: &Installation, now: Timestamp) -> Vec<Findi
     findings
 }
 
+fn is_optional(permission: &str) -> bool {
+    permission.ends_with(POD_LOGS)
+}
+
 fn check_permissions(denied: &[String], install_step: &str) -> Finding {
     if denied.is_empty() {
         return operator_finding(Level::Ok, "the operator has all required permissions");
+    }
+    if denied.iter().all(|permission| is_optional(permission)) {
+        let text = format!(
+            "the operator cannot keep the stack traces of crashes without permission to get {POD_LOGS}"
+        );
+        return operator_finding(Level::Warning, text).with_next_step(install_step);
     }
     let (listed, rest) = denied.split_at(denied.len().min(MAX_LISTED));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };

@@ -1,11 +1,11 @@
 //! Checks for an installation and its clusters. `facts` gathers the input, and the other modules
 //! evaluate it.
 
-mod backups;
+pub(crate) mod backups;
 mod certificate;
 pub mod clients;
 pub mod cluster;
-mod defaults;
+pub(crate) mod defaults;
 pub mod facts;
 mod failover;
 pub(crate) mod foreign_selectors;

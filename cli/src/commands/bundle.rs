@@ -12,13 +12,14 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use valkey_cluster_core::resources::pod::plan::SERVER;
 
-use super::check;
+use super::{check, logs};
 use crate::connection::{Connection, describe_error};
 use crate::failure::Failure;
 use crate::in_pod::Nodes;
 use crate::operator;
 use crate::render::Style;
 use crate::render::checks::render_findings;
+use crate::render::history::stack_traces;
 use crate::render::status::render_status;
 use crate::terminal::print_line;
 
@@ -52,6 +53,7 @@ pub async fn run(connection: &Connection, name: &str, output: Option<PathBuf>) -
     let style = Style::plain(Timestamp::now());
     let inactive = operator::OperatorState::read(connection).await.inactivity_reason(style.now);
     archive.add("status.txt", Ok(render_status(&cluster, inactive.as_deref(), &style).join("\n")))?;
+    archive.add("crashes.txt", Ok(stack_traces(&cluster, None).join("\n")))?;
     let findings = check::check_namespace(connection, Some(name)).await?;
     archive.add("check.txt", Ok(render_findings(&findings, true, &style).join("\n")))?;
     archive.add("cluster.yaml", redacted_yaml(connection.object(name).await?))?;
@@ -110,7 +112,7 @@ async fn add_operator_logs(archive: &mut Archive, connection: &Connection) -> Re
 async fn read_log(pods: &Api<Pod>, name: &str) -> Result<String> {
     let params =
         LogParams { limit_bytes: Some(MAX_LOG_BYTES), tail_lines: Some(5000), ..LogParams::default() };
-    pods.logs(name, &params).await.map_err(|error| anyhow!(describe_error(&error, "get pods/log")))
+    logs::read_log(pods, name, &params).await
 }
 
 /// Returns an object as YAML, without values that could be secret.
@@ -125,7 +127,7 @@ pub fn redacted_yaml(object: impl serde::Serialize) -> Result<String> {
 
 /// Redacts environment variable and HTTP header values. Removes `managedFields` and the copies of the spec in
 /// `LAST_APPLIED_ANNOTATION` and the status. Also redacts commands and arguments, except in the server
-/// container, where the operator generates them.
+/// container, where the operator generates them, and termination messages, which can hold the end of a crash report.
 fn redact_secrets(value: &mut Value, in_server_container: bool) {
     match value {
         Value::Object(fields) => {
@@ -135,6 +137,9 @@ fn redact_secrets(value: &mut Value, in_server_container: bool) {
             fields.remove(LAST_APPLIED_ANNOTATION);
             fields.remove("lastWorkingSpec");
             fields.remove("earlierSpecs");
+            if let Some(message) = fields.get_mut("terminated").and_then(|state| state.get_mut("message")) {
+                *message = Value::from(REDACTED);
+            }
             for list in ["env", "httpHeaders"] {
                 let variables = fields.get_mut(list).and_then(Value::as_array_mut);
                 let values = variables.into_iter().flatten().filter_map(|variable| variable.get_mut("value"));

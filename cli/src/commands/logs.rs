@@ -1,18 +1,22 @@
-//! `logs`: prints all members' logs, prefixing each line with the Pod name.
+//! `logs`: prints all members' logs, prefixing each line with the Pod name. The stack traces of Pods that have crashed
+//! come from the status.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Result;
-use futures::{AsyncBufReadExt as _, TryStreamExt as _};
+use anyhow::{Result, anyhow};
+use futures::{AsyncBufReadExt as _, AsyncReadExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::LogParams;
 use kube::{Api, ResourceExt as _};
 use tokio::task::JoinSet;
+use valkey_cluster_core::protocol::crash_report::without_user_data;
 use valkey_cluster_core::resources::labels;
 
 use crate::connection::{Connection, describe_error};
 use crate::operator;
+use crate::render::history::stack_traces;
 use crate::render::operator_log::line_about_cluster;
 use crate::terminal::{print_line, print_note};
 
@@ -21,6 +25,9 @@ const POD_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Number of log lines to search per operator Pod. Most lines are about other clusters.
 const OPERATOR_LOG_LINES: i64 = 10_000;
+
+/// How many more lines to read from a member than are shown. A crash report has about 500, and is shortened to 20.
+const CRASH_REPORT_LINES: i64 = 2_000;
 
 /// Which log lines to show.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +53,9 @@ struct LogOpenError {
 /// # Errors
 /// If the cluster or its Pods cannot be read.
 pub async fn run(connection: &Connection, name: &str, selection: LogSelection) -> Result<bool> {
-    connection.cluster(name).await?;
+    for line in stack_traces(&connection.cluster(name).await?, selection.shard) {
+        print_line(&line);
+    }
     let (mut seen_pods, mut reported_errors, mut readers) =
         (BTreeSet::new(), BTreeSet::new(), JoinSet::new());
     if selection.operator {
@@ -55,13 +64,7 @@ pub async fn run(connection: &Connection, name: &str, selection: LogSelection) -
                 let cluster_filter = (name.to_owned(), connection.namespace.clone());
                 print_operator_tail(&pods, &pod_names, &cluster_filter, selection.tail).await;
                 for pod in pod_names.into_iter().filter(|_| selection.follow) {
-                    readers.spawn(print_pod_log(
-                        pods.clone(),
-                        pod,
-                        None,
-                        LogSelection { tail: 0, ..selection },
-                        Some(cluster_filter.clone()),
-                    ));
+                    readers.spawn(follow_log(pods.clone(), pod, None, 0, Some(cluster_filter.clone())));
                 }
             }
             Err(error) => print_note(format_args!("operator: {error:#}")),
@@ -72,7 +75,17 @@ pub async fn run(connection: &Connection, name: &str, selection: LogSelection) -
             let is_selected = labels::shard_and_index(&pod.name_any())
                 .is_none_or(|(shard, _)| selection.shard.is_none_or(|only| only == shard.0));
             if is_selected && seen_pods.insert(pod.uid()) {
-                readers.spawn(print_pod_log(connection.pods(), pod.name_any(), pod.uid(), selection, None));
+                if selection.follow {
+                    readers.spawn(follow_log(
+                        connection.pods(),
+                        pod.name_any(),
+                        pod.uid(),
+                        selection.tail,
+                        None,
+                    ));
+                } else {
+                    readers.spawn(print_member_tail(connection.pods(), pod.name_any(), selection.tail));
+                }
             }
         }
         if !selection.follow {
@@ -114,17 +127,42 @@ async fn print_operator_tail(
     lines.iter().skip(skipped).for_each(|(line, pod)| print_line(&format!("{pod}  {line}")));
 }
 
-/// Prints a Pod's log. For an operator Pod, `cluster_filter` is the cluster name and namespace to filter by.
+/// Prints the end of a member's log, with any crash report shortened. Returns the failure if the log cannot be read.
+async fn print_member_tail(pods: Api<Pod>, pod: String, tail: i64) -> Option<LogOpenError> {
+    let tail_lines = Some(tail.saturating_add(CRASH_REPORT_LINES));
+    let log = match read_log(&pods, &pod, &LogParams { tail_lines, ..LogParams::default() }).await {
+        Ok(log) => log,
+        Err(error) => return Some(LogOpenError { uid: None, why: format!("{pod}: {error}") }),
+    };
+    let skipped = usize::try_from(tail).map_or(0, |tail| log.lines().count().saturating_sub(tail));
+    log.lines().skip(skipped).for_each(|line| print_line(&format!("{pod}  {line}")));
+    None
+}
+
+/// Reads a Pod's log, and keeps only the cause and stack trace of any crash report in it.
+///
+/// # Errors
+/// If the log cannot be read.
+pub(super) async fn read_log(pods: &Api<Pod>, pod: &str, params: &LogParams) -> Result<String> {
+    let stream = pods
+        .log_stream(pod, params)
+        .await
+        .map_err(|error| anyhow!(describe_error(&error, "get pods/log")))?;
+    let mut bytes = Vec::new();
+    pin!(stream).read_to_end(&mut bytes).await?;
+    Ok(without_user_data(&String::from_utf8_lossy(&bytes)))
+}
+
+/// Streams a Pod's log. For an operator Pod, `cluster_filter` is the cluster name and namespace to filter by.
 /// Returns the failure if the log cannot be opened.
-async fn print_pod_log(
+async fn follow_log(
     pods: Api<Pod>,
     pod: String,
     uid: Option<String>,
-    selection: LogSelection,
+    tail: i64,
     cluster_filter: Option<(String, String)>,
 ) -> Option<LogOpenError> {
-    let params =
-        LogParams { follow: selection.follow, tail_lines: Some(selection.tail), ..LogParams::default() };
+    let params = LogParams { follow: true, tail_lines: Some(tail), ..LogParams::default() };
     let mut lines = match pods.log_stream(&pod, &params).await {
         Ok(stream) => stream.lines(),
         Err(error) => {

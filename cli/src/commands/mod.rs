@@ -1,5 +1,6 @@
 //! The subcommands. Each returns whether it succeeded.
 
+pub mod audit;
 pub mod backup;
 pub mod bundle;
 pub mod check;
@@ -50,6 +51,9 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
         Command::Check { name, all_namespaces, output, verbose } => {
             check::run(&connection, name.as_deref(), all_namespaces, output, verbose).await
         }
+        Command::Audit(arguments) => {
+            audit::run(&connection, selection.named_namespace().is_none(), &arguments).await
+        }
         Command::Pause(to) => request::set_paused(&connection, &to, true).await,
         Command::Resume(to) => request::set_paused(&connection, &to, false).await,
         Command::Restart(to) => request::restart_pods(&connection, &to).await,
@@ -73,7 +77,7 @@ pub async fn run(arguments: Arguments) -> Result<bool> {
             logs::run(&connection, &name, logs::LogSelection { follow, shard, tail, operator }).await
         }
         Command::Top { name, slots: false } => Box::pin(top::run(&connection, &name)).await,
-        Command::Top { name, slots: true } => top::show_slots(&connection, &name).await,
+        Command::Top { name, slots: true } => Box::pin(top::show_slots(&connection, &name)).await,
         Command::Bundle { name, output } => Box::pin(bundle::run(&connection, &name, output)).await,
         Command::Probe(arguments) => probe::run(&connection, &arguments).await,
         Command::Rights { .. } | Command::Completion => Ok(true),

@@ -77,6 +77,7 @@ mod tests {
             storage: Storage::on_volume("backups", "a/b"),
             schedule: None,
             keep: Retention::new(1, 0),
+            verifies: true,
             consistency: Consistency::Shard,
             refills: true,
             journal_interval_ms,

@@ -14,6 +14,7 @@ mod pods;
 mod restore;
 pub mod rewind;
 pub mod slots;
+mod verification;
 mod wrong_types;
 
 use k8s_openapi::jiff::Timestamp;
@@ -107,6 +108,7 @@ pub fn forecast_creation(new: &ValkeyCluster) -> Forecast {
             .chain(addresses::for_creation(&after))
             .chain(failover::notes(None, &after))
             .chain(journal::notes(None, &after))
+            .chain(verification::note(None, &after))
             .chain(restore.note)
             .chain(restore::guard_notes(&after))
             .chain(advice_notes(&after))
@@ -177,6 +179,7 @@ pub fn forecast_change(
             .chain(forks::throttling_note(&before, &after, &measured.sizes).filter(|_| forks))
             .chain(restore.note)
             .chain(rewind::for_change(old, new))
+            .chain(verification::note(Some(&before), &after))
             .chain(change_notes(old, &before, &after))
             .chain(search_module_note(&after).filter(|_| replaces_pods || after.members() > kept))
             .chain(advice_notes(&after))

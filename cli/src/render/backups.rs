@@ -1,8 +1,11 @@
 //! Renders a cluster's backups and its last restore.
 
+use std::time::Duration;
+
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use valkey_cluster_core::api::transfer_status::{BackupStatus, HeldBackup, LastRestore, RecentBackup};
+use valkey_cluster_core::api::verification_status::VerificationStatus;
 use valkey_cluster_core::api::{StatusReason, ValkeyCluster, ValkeyClusterStatus};
 
 use super::journal::JournalView;
@@ -10,6 +13,8 @@ use super::table::{Cell, render_table};
 use super::text::{Entry, format_age, format_bytes, format_count, format_duration, format_time};
 use super::{Style, Tone};
 
+/// How long damage in a backup is shown.
+const RECENT_DAMAGE: Duration = Duration::from_hours(7 * 24);
 /// Column headers of the backup table.
 const COLUMNS: [&str; 7] = ["NAME", "AGE", "KEYS", "SIZE", "FINISHED", "CLUSTER", "KEPT"];
 
@@ -115,6 +120,28 @@ fn time_to_next_backup(status: &BackupStatus, now: Timestamp) -> String {
     }
 }
 
+/// Says when a backup last passed its verification, and when the next one is due.
+pub fn describe_verification(status: &BackupStatus, now: Timestamp) -> Option<String> {
+    let VerificationStatus { passed_at, next_at, .. } = &status.verification;
+    let last = passed_at.as_ref().map(|at| format!("last verified {} ago", format_age(at.0, now)));
+    let next = next_at.as_ref().map(|at| match at.0.as_second() - now.as_second() {
+        seconds @ 1.. => format!("next verification in {}", format_duration(seconds)),
+        _ => "a verification is due".to_owned(),
+    });
+    last.into_iter().chain(next).reduce(|last, next| format!("{last}; {next}"))
+}
+
+/// Describes damage that a verification has found in the last week.
+pub fn describe_damage(status: &BackupStatus, now: Timestamp) -> Option<String> {
+    let VerificationStatus { damaged, damaged_at, .. } = &status.verification;
+    let (name, at) =
+        damaged.as_ref().zip(damaged_at.as_ref()).filter(|(_, at)| at.0 > now - RECENT_DAMAGE)?;
+    Some(format!(
+        "backup {name} was found damaged {} ago: a file in the storage was changed or deleted",
+        format_age(at.0, now)
+    ))
+}
+
 /// Describes the last restore: when it finished, what it loaded, how that was checked, and any warning.
 pub fn describe_restore(restore: &LastRestore, now: Timestamp) -> String {
     let loaded = (!restore.source.is_empty()).then(|| restore.summary());
@@ -134,6 +161,8 @@ pub(super) fn backup_entries(status: &ValkeyClusterStatus, now: Timestamp) -> Ve
         let tone = if backups.recent.is_empty() { Tone::Busy } else { Tone::Good };
         entries.push(Entry::new(tone, "Backup", describe_last_backup(backups, now)));
         entries.push(Entry::new(tone, "Backup", format!("next: {}", describe_next_backup(backups, now))));
+        entries.extend(describe_verification(backups, now).map(|text| Entry::new(tone, "Backup", text)));
+        entries.extend(describe_damage(backups, now).map(|text| Entry::new(Tone::Bad, "Damage", text)));
     }
     if let Some(journal) = JournalView::of(status) {
         entries.push(Entry::new(

@@ -1,8 +1,11 @@
 //! Renders objects as lines of text, without accessing the API server, the clock or the terminal.
 
+pub mod activity;
+pub mod audit;
 pub mod backups;
 pub mod checks;
 pub mod forecast;
+pub mod history;
 pub mod import;
 pub mod journal;
 pub mod load;

@@ -13,7 +13,8 @@ use super::load::{format_measure, list_keys_command};
 use super::table::{Cell, render_table};
 use super::text::{Entry, render_entries};
 use super::{Style, Tone};
-use crate::slot_sample::{SAMPLE_INTERVAL, SlotLoad};
+use crate::activity::SAMPLE_INTERVAL;
+use crate::slot_sample::SlotLoad;
 
 /// Maximum number of slots to list.
 const MAX_LISTED: usize = 10;
@@ -21,11 +22,6 @@ const MAX_LISTED: usize = 10;
 /// Returns the lines that `kubectl valkey top NAME --slots` prints when the operator's measurements are
 /// unavailable.
 pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style) -> Vec<String> {
-    let weight = |load: &SlotLoad| match cluster.spec.balance.map(|balance| balance.by) {
-        Some(MeasureSpec::Traffic) => load.traffic,
-        Some(MeasureSpec::Memory) => load.keys,
-        Some(MeasureSpec::Cpu) | None => load.cpu,
-    };
     let mut by_shard: BTreeMap<Shard, Vec<SlotLoad>> = BTreeMap::new();
     for load in slots {
         by_shard.entry(load.shard).or_default().push(*load);
@@ -36,29 +32,34 @@ pub fn render_sample(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style)
         .collect();
     let mut lines = render_table(style, &["SHARD", "SLOTS", "CPU", "TRAFFIC", "KEYS"], &shards);
 
-    let mut hottest: Vec<&SlotLoad> = slots.iter().filter(|load| weight(load) > 0).collect();
-    hottest.sort_by_key(|load| Reverse(weight(load)));
-    hottest.truncate(MAX_LISTED);
-    if !hottest.is_empty() {
-        let rows: Vec<_> = hottest
-            .iter()
-            .map(|load| load_row([load.slot.to_string(), load.shard.to_string()], &[**load]))
-            .collect();
-        lines.push(String::new());
-        lines.extend(render_table(style, &["SLOT", "SHARD", "CPU", "TRAFFIC", "KEYS"], &rows));
-    }
-
     let source = format!(
-        "a {} s sample from the primaries; the operator measures over its full window",
+        "a {} s sample from the primaries; with spec.balance, the operator measures over a longer window",
         SAMPLE_INTERVAL.as_secs()
     );
-    let mut entries = vec![Entry::new(Tone::Faint, "Source", source), verdict_entry(cluster)];
-    if let Some(first) = hottest.first() {
-        entries.push(Entry::new(Tone::Plain, "Keys", list_keys_command(cluster, first.shard, first.slot)));
-    }
+    let mut entries = vec![Entry::new(Tone::Faint, "Source", source)];
+    entries.extend(cluster.spec.balance.map(|_| verdict_entry(cluster)));
     lines.push(String::new());
     lines.extend(render_entries(style, &entries));
+    let hottest = hottest_slots(cluster, slots, style);
+    lines.extend((!hottest.is_empty()).then(String::new).into_iter().chain(hottest));
     lines
+}
+
+/// Returns the table of the hottest slots and the command that lists their keys, or nothing if no slot has load.
+pub(super) fn hottest_slots(cluster: &ValkeyCluster, slots: &[SlotLoad], style: &Style) -> Vec<String> {
+    let weight = |load: &SlotLoad| match cluster.spec.balance.map(|balance| balance.by) {
+        Some(MeasureSpec::Traffic) => load.traffic,
+        Some(MeasureSpec::Memory) => load.keys,
+        Some(MeasureSpec::Cpu) | None => load.cpu,
+    };
+    let mut hottest: Vec<&SlotLoad> = slots.iter().filter(|load| weight(load) > 0).collect();
+    hottest.sort_by_key(|load| Reverse(weight(load)));
+    let Some(first) = hottest.first() else { return Vec::new() };
+    let row = |load: &&SlotLoad| load_row([load.slot.to_string(), load.shard.to_string()], &[**load]);
+    let rows: Vec<_> = hottest.iter().take(MAX_LISTED).map(row).collect();
+    let keys = Entry::new(Tone::Plain, "Keys", list_keys_command(cluster, first.shard, first.slot));
+    [render_table(style, &["SLOT", "SHARD", "CPU", "TRAFFIC", "KEYS"], &rows), render_entries(style, &[keys])]
+        .concat()
 }
 
 fn load_row(leading_cells: [String; 2], loads: &[SlotLoad]) -> Vec<Cell> {

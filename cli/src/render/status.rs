@@ -22,6 +22,7 @@ use valkey_cluster_core::resources::generated_secret::client_host;
 use valkey_cluster_core::resources::valkey_conf::CLIENT_PORT;
 
 use super::backups::backup_entries;
+use super::history::{render_history, repeated_failures_advice};
 use super::import::{import_action, import_entries};
 use super::rewind::describe_undo;
 use super::table::{Cell, render_table};
@@ -60,6 +61,10 @@ pub fn render_status(cluster: &ValkeyCluster, inactive_reason: Option<&str>, sty
     if let Some(status) = cluster.status.as_ref().filter(|status| !status.topology.is_empty()) {
         lines.push(String::new());
         lines.extend(render_members(cluster, status, style));
+    }
+    if let Some(status) = cluster.status.as_ref().filter(|status| !status.history.is_empty()) {
+        lines.push(String::new());
+        lines.extend(render_history(&status.history, style));
     }
     lines
 }
@@ -135,7 +140,8 @@ pub fn render_summary(cluster: &ValkeyCluster, inactive_reason: Option<&str>, st
         reported.into_iter().map(|problem| (problem.is_failure(), problem.advice)).collect();
     let advice =
         desired(&in_effect(cluster)).map_or_default(|spec| spec_advice(&spec, spec_allowed_clients(&spec)));
-    problems.extend(advice.into_iter().chain(point_in_time_advice(cluster)).map(|advice| (false, advice)));
+    let advice = repeated_failures_advice(cluster, style.now).into_iter().chain(advice);
+    problems.extend(advice.chain(point_in_time_advice(cluster)).map(|advice| (false, advice)));
     let (failures, warnings): (Vec<_>, Vec<_>) = problems.iter().partition(|(is_failure, _)| *is_failure);
     let mut entries: Vec<Entry> =
         failures.iter().flat_map(|(_, advice)| problem_entries(true, advice)).chain(loss).collect();

@@ -91,3 +91,12 @@ pub fn format_duration(seconds: i64) -> String {
     let unit = units.into_iter().find(|(length, _)| seconds >= 2 * length);
     unit.map_or_else(|| format!("{seconds} s"), |(length, name)| format!("{} {name}", seconds / length))
 }
+
+/// Formats a short duration, such as `850 µs`, `12 ms` or `3.4 s`.
+pub fn format_micros(us: u64) -> String {
+    match us {
+        ..2_000 => format!("{us} µs"),
+        2_000..2_000_000 => format!("{} ms", us / 1000),
+        _ => format!("{}.{} s", us / 1_000_000, us / 100_000 % 10),
+    }
+}

@@ -15,6 +15,7 @@ mod lag;
 mod manifests;
 mod needs;
 mod objects;
+mod on_call;
 mod program;
 mod readable_output;
 mod requests;

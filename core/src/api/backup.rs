@@ -28,9 +28,14 @@ pub struct BackupSpec {
     pub schedule: Option<String>,
 
     /// Retention policy. After each backup, those outside both limits are deleted, unless they are
-    /// pinned, held or from an earlier cluster of the same name.
+    /// pinned, held, the last verified one, or from an earlier cluster of the same name.
     #[serde(default)]
     pub keep: KeepSpec,
+
+    /// Whether to verify the first backup in a storage, and then the latest one with its journal once a week
+    /// (default true). A verification reads every byte from the storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<bool>,
 
     /// `Shard` (default) snapshots each shard independently. `Cluster` pauses writes for a few
     /// milliseconds to snapshot all shards at the same instant.
@@ -137,7 +142,9 @@ pub(super) fn desired_backup(spec: &BackupSpec, key: &ClusterKey) -> Result<Back
             days: spec.keep.days.max(0).unsigned_abs(),
             pinned: spec.keep.pinned.iter().cloned().collect(),
             released: spec.keep.released.iter().cloned().collect(),
+            last_good: None,
         },
+        verifies: spec.verify.unwrap_or(true),
         consistency: spec.consistency,
         refills: match spec.on_shard_loss {
             ShardLossSpec::StartEmpty => false,

@@ -16,6 +16,7 @@ mod disruption_budget;
 mod embedded;
 pub mod external;
 pub mod failover;
+pub mod history_status;
 pub mod import_status;
 pub mod in_sync_status;
 pub mod journal_status;
@@ -23,6 +24,7 @@ pub mod lenient;
 mod memory_loan;
 pub mod modules;
 pub mod networking;
+mod operation_status;
 pub mod pod_template;
 pub mod problem_status;
 pub mod reasons;
@@ -45,6 +47,7 @@ pub mod users;
 #[cfg(feature = "crd")]
 pub mod validation;
 pub mod valkey_io;
+pub mod verification_status;
 pub mod working_spec;
 
 pub use crate::model::grace_period::DEFAULT_GRACE_SECONDS;

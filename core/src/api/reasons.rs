@@ -80,7 +80,8 @@ reasons! {
             "wait for the repair, and distrust the backups taken since the last slot migration";
         MemoryFull: "A node has reached `maxmemory` and cannot evict keys. Writes fail, but reads still \
             work.",
-            "add memory or shards, delete keys, or set a `maxmemory-policy` that evicts keys";
+            "add memory or shards, delete keys, or set a `maxmemory-policy` that can evict any key, such as \
+             `allkeys-lru`";
         TooFewReplicas: "A primary is rejecting writes because it has fewer replicas than \
             `min-replicas-to-write` requires.",
             "raise `spec.replicas`, or lower `min-replicas-to-write` in `spec.config`";
@@ -246,10 +247,14 @@ reasons! {
              paused";
         FenceTripped: "A primary rejects writes without its replicas, because the operator cannot rule out that \
             one of them is taking over.",
-            "restore the replicas' network and the operator's access to the API server; the `ValkeyFenceTripped` \
+            "restore the replicas' network and the operator's access to the API server; the `ValkeyWritesFailing` \
              runbook describes a manual reset";
         WritesSlowed: "The operator is throttling writes to a full or very busy node.",
             "wait for the sync or snapshot to finish; set spec.maxBorrowedMemory, or add memory or shards";
+        WritesUnconfirmed: "Clients are waiting in `WAITAOF`, and a write has been unconfirmed for 15 s longer than the \
+            journal's interval.",
+            "fix the cause of `JournalInterrupted`, `ReplicaLagging` or `BackupFailed`, if one is listed; otherwise see \
+             \"When WAITAOF times out\" in the manual";
         ModulesNotLoaded: "The image is `valkey-bundle`, but the spec loads none of its modules.",
             "list the modules in `spec.modules`, or use the `valkey` image";
         ModuleLimited: "A module may prevent replicas from syncing, or searches cover only one shard.",
@@ -309,8 +314,9 @@ reasons! {
              takes a backup if the journal needs one";
         RetentionFailed: "A backup completed, but older ones could not be deleted.",
             "grant permission to remove objects from the storage";
-        BackupDamaged: "Verification found a missing or modified backup file.",
-            "run `kubectl valkey backup now NAME -n NAMESPACE`, and find out what modified the storage";
+        BackupDamaged: "Verification found a missing or modified backup file. If it belongs to the newest backup, the \
+            operator takes another.",
+            "find out what modified the storage";
         VerificationFailed: "A backup could not be verified, so its integrity is unknown. If the newest backup fails \
             verification for any reason, the `BackupReady` condition reports this until the newest backup passes.",
             "repair the storage or take a new backup, and rerun `kubectl valkey backup verify NAME -n NAMESPACE`";

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::embedded;
 use super::import_status::{ImportStatus, ReadinessReport};
 use super::journal_status::ContinuousStatus;
+use super::verification_status::VerificationStatus;
 use crate::model::quantity::format_count;
 use crate::model::transfer::RestoreReason;
 
@@ -69,6 +70,10 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_verification: Option<String>,
 
+    /// Schedule and results of verifications.
+    #[serde(default, skip_serializing_if = "VerificationStatus::is_empty")]
+    pub verification: VerificationStatus,
+
     /// Value of the `valkey.io/backup` annotation when the last finished backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
@@ -86,6 +91,13 @@ pub struct BackupStatus {
     /// Outcome of the last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run: Option<TransferRun>,
+}
+
+impl BackupStatus {
+    /// Whether a verification has found the newest backup damaged.
+    pub fn is_newest_damaged(&self) -> bool {
+        self.recent.first().is_some_and(|newest| self.verification.damaged.as_ref() == Some(&newest.name))
+    }
 }
 
 /// Complete backup.
@@ -144,39 +156,6 @@ pub struct HeldBackup {
 
 /// [`HeldBackup`] reason for a backup written by another cluster.
 pub const OTHER_CLUSTER: &str = "OtherCluster";
-
-/// A finished backup verification.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub struct LastVerification {
-    /// Annotation value.
-    pub request: String,
-
-    /// Backup name.
-    pub backup: String,
-
-    /// `Failed` means the backup could not be checked.
-    pub result: VerificationResult,
-
-    /// Human-readable result.
-    pub message: String,
-
-    /// The Pod's outcome. Verifications are not retried.
-    pub run: TransferRun,
-}
-
-/// Result of a verification.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-#[schemars(inline)]
-pub enum VerificationResult {
-    /// All files are unchanged.
-    Intact,
-    /// A file is missing or was changed.
-    Damaged,
-    /// The backup could not be checked.
-    Failed,
-}
 
 /// Shards that are closed to users until their data is loaded.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]

@@ -31,6 +31,9 @@ impl Permission {
     }
 }
 
+/// The only resource that the operator works without.
+pub const POD_LOGS: &str = "pods/log";
+
 /// Permissions for namespaced objects.
 pub const NAMESPACED: &[Permission] = &[
     Permission::new(api::GROUP, &["valkeyclusters"], &["get", "list", "watch"], "Read cluster specs."),
@@ -47,6 +50,7 @@ pub const NAMESPACED: &[Permission] = &[
         &["get", "list", "watch", "create", "patch", "delete"],
         "Manage Valkey, backup and restore Pods.",
     ),
+    Permission::new("", &[POD_LOGS], &["get"], "Keep the stack trace of a crashed Valkey Pod. Optional."),
     Permission::new("", &["pods/status"], &["patch"], "Set the readiness gate on Valkey Pods."),
     Permission::new("", &["pods/resize"], &["patch"], "Change the resources of running Valkey Pods."),
     Permission::new(

@@ -63,6 +63,7 @@ impl SyncPermission {
 
 /// The state of a primary's fork guard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct GuardState {
     /// The primary's shard.
     pub shard: Shard,
@@ -74,6 +75,8 @@ pub struct GuardState {
     pub fork_limit: Option<u64>,
     /// Whether the guard has delayed any writes.
     pub slows_writers: bool,
+    /// Whether writes have recently waited for a second or more.
+    pub stalls_writers: bool,
     /// Why the fork did not complete.
     pub failure: Option<GuardFailure>,
 }

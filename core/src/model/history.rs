@@ -17,6 +17,7 @@ use super::incidents::Incidents;
 use super::lag::LagHistory;
 use super::lost_writes::LossHistory;
 use super::memory_pressure::history::MemoryHistory;
+use super::outages::Outages;
 use super::ping_interval::PingHistory;
 use super::plan::Outcome;
 use super::progress::Progress;
@@ -103,6 +104,8 @@ pub struct ObservationHistory {
     pub out_of_memory: BTreeSet<PodUid>,
     /// Memory pressure, its remedies, and evicted clients.
     pub memory: MemoryHistory,
+    /// When and why each shard last lacked a primary.
+    pub outages: Outages,
     /// When slots were first seen assigned to an unresponsive node.
     pub primary_missing_since: Option<Moment>,
     /// When slots were first seen without an owner even though all nodes respond.

@@ -6,6 +6,7 @@ use super::fence::LastContact;
 use super::full_sync::GuardState;
 use super::ids::{Moment, PodUid, WorkerName};
 use super::offset_log::OffsetSample;
+use super::writes::ClientSymptoms;
 
 /// The current state of the node monitors and fork guards.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -21,6 +22,10 @@ pub struct MonitorState {
     pub last_contacts: BTreeMap<PodUid, LastContact>,
     /// The last few readings that showed new writes on each primary, oldest first. They outlast a lost connection.
     pub offsets: BTreeMap<PodUid, Vec<OffsetSample>>,
+    /// Since when each Pod's node has owed its monitor a reply.
+    pub unanswered_since: BTreeMap<PodUid, Moment>,
+    /// What each node's counters show about its clients.
+    pub symptoms: BTreeMap<PodUid, ClientSymptoms>,
     /// The worker that this operator process runs on, if known.
     pub own_worker: Option<WorkerName>,
     /// Each Pod's running or recently finished fork guard.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::model::crash::CrashLog;
 use crate::model::ids::{Fingerprint, Moment, PodName, PodRef, PodUid, Revision, Shard, WorkerName, Zone};
 use crate::model::rollout::PodResources;
 
@@ -95,6 +96,10 @@ pub struct Pod {
     pub problem: Option<PodProblem>,
     /// Whether the node was evicted or killed by the kernel (exit code 137, such as `OOMKilled`).
     pub killed: bool,
+    /// The server's exit code, if the kubelet knows it.
+    pub exit_code: Option<i32>,
+    /// What the log says about the exit.
+    pub crash_log: CrashLog,
 }
 
 impl Pod {
@@ -158,6 +163,8 @@ impl Pod {
             created: Moment::default(),
             problem: None,
             killed: false,
+            exit_code: None,
+            crash_log: CrashLog::Absent,
         }
     }
 

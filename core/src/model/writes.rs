@@ -1,4 +1,4 @@
-//! Reasons other than full memory for a running primary to reject writes.
+//! Why a running primary rejects writes, according to its state and to its counters.
 
 use std::collections::BTreeMap;
 
@@ -60,4 +60,40 @@ impl WriteState {
         let paused = (paused_ms > 0).then_some(WriteRefusal::Paused { ms: paused_ms });
         unmet_minimum.map(|wanted| WriteRefusal::TooFewReplicas { wanted }).or(paused)
     }
+}
+
+/// An error reply for which the node is to blame, rather than the client.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Rejection {
+    /// `OOM`.
+    OutOfMemory,
+    /// `NOREPLICAS`.
+    NoReplicas,
+    /// `MISCONF`.
+    Misconfigured,
+    /// `BUSY`.
+    Busy,
+}
+
+impl Rejection {
+    /// Parses the first word of an error reply.
+    pub fn from_prefix(prefix: &str) -> Option<Self> {
+        match prefix {
+            "OOM" => Some(Self::OutOfMemory),
+            "NOREPLICAS" => Some(Self::NoReplicas),
+            "MISCONF" => Some(Self::Misconfigured),
+            "BUSY" => Some(Self::Busy),
+            _ => None,
+        }
+    }
+}
+
+/// What a node's clients experience. Unlike its state at one moment, this also shows faults that come and go, such
+/// as a `volatile-lru` node that evicts its few expiring keys as they arrive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ClientSymptoms {
+    /// The error that they keep getting.
+    pub rejection: Option<Rejection>,
+    /// Whether they have recently called `WAITAOF`, or are blocked in it.
+    pub uses_waitaof: bool,
 }

@@ -176,6 +176,11 @@ impl Info {
         line.and_then(|line| line.strip_prefix("count=")?.parse().ok()).unwrap_or(0)
     }
 
+    /// Returns the names of the commands that have been called (section `commandstats`).
+    pub fn commands(&self) -> impl Iterator<Item = &str> {
+        self.with_prefix("cmdstat_").filter_map(|(field, _)| field.strip_prefix("cmdstat_"))
+    }
+
     /// Returns a per-command counter, such as `calls` (section `commandstats`).
     pub fn command_count(&self, command: &str, counter: &str) -> u64 {
         let mut pairs = self.get(&format!("cmdstat_{command}")).unwrap_or_default().split(',');

@@ -5,6 +5,7 @@ mod acl;
 pub mod client_list;
 mod cluster_info;
 mod cluster_nodes;
+pub mod crash_report;
 pub mod error;
 pub mod fence_commands;
 pub mod guard_commands;

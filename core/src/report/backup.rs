@@ -1,9 +1,13 @@
 //! Builds the backup condition, events and gauges.
 
+use std::time::Duration;
+
 use super::event_notes::event_note;
 use super::names::{condition_reason, event_reason};
 use super::types::{BackupGauges, Problem};
-use crate::api::transfer_status::{BackupStatus, RecentBackup, VerificationResult};
+use crate::api::convert::moment_of;
+use crate::api::transfer_status::{BackupStatus, RecentBackup};
+use crate::api::verification_status::VerificationResult;
 use crate::api::{StatusReason, ValkeyClusterStatus};
 use crate::model::event::EventNote;
 use crate::model::quantity::format_count;
@@ -13,6 +17,9 @@ use crate::plan::analysis::backups::next_backup;
 use crate::plan::record::FinishedPass;
 use crate::plan::record::backup::{ended_backup, newest_backup};
 use crate::resources::needs::missing_storage_secret;
+
+/// How long damage stays in the metrics. A new backup may replace the damaged one between two scrapes.
+const DAMAGE_SHOWN_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the `BackupReady` condition's status, reason and message.
 pub(super) fn backup_readiness(s: &Snapshot, status: &BackupStatus) -> (bool, String, String) {
@@ -89,7 +96,11 @@ pub(super) fn backup_gauges(s: &Snapshot, status: Option<&BackupStatus>) -> Opti
     // No backup is due while shards are closed for loading, even if that takes days, as when an import follows its
     // source. The source still has the data then.
     let has_no_closed_shards = s.recorded.restore.is_none();
+    let damaged_at = status.verification.damaged_at.as_ref().map(moment_of);
     Some(BackupGauges {
+        last_verification: status.verification.passed_at.as_ref().map(|time| time.0.as_second()),
+        is_damaged: status.failed_verification.is_some()
+            || damaged_at.is_some_and(|at| s.now < at + DAMAGE_SHOWN_FOR),
         last_success: status.recent.first().map(|newest| newest.finished_at.0.as_second()),
         is_due: has_no_closed_shards && (!is_ready || next_backup(s).is_some_and(|(due, _)| due <= s.now)),
     })

@@ -40,7 +40,7 @@ pub(super) fn is_presumed_serving(v: &ClusterView<'_>, shard: Shard) -> bool {
 }
 
 /// Returns the shard's running but unresponsive members that could be its primary.
-fn unresponsive_primaries<'v, 'a>(
+pub(super) fn unresponsive_primaries<'v, 'a>(
     v: &'v ClusterView<'a>,
     shard: Shard,
 ) -> impl Iterator<Item = &'v Member<'a>> {

@@ -13,9 +13,13 @@ use crate::view::Member;
 pub(super) fn tripped_primaries(health: &Health<'_, '_>) -> Vec<String> {
     let v = health.view;
     let primaries = v.shards().filter_map(|(shard, _)| v.primary(shard));
-    let tripped =
-        primaries.filter(|(member, node)| has_tripped(health, member, node) && !was_reset(health, member));
+    let tripped = primaries.filter(|(member, node)| has_lasting_trip(health, member, node));
     tripped.map(|(member, _)| member.pod.name.to_string()).collect()
+}
+
+/// Whether the primary's fence is still tripped after this pass.
+pub(super) fn has_lasting_trip(health: &Health<'_, '_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    has_tripped(health, member, node) && !was_reset(health, member)
 }
 
 /// Returns the `FenceTripped` message, if any fence is still tripped.

@@ -15,6 +15,7 @@ mod delayed_steps;
 mod event_notes;
 mod events;
 mod failed_steps;
+mod failing_writes;
 mod fences;
 mod health;
 mod journal;
@@ -39,6 +40,7 @@ pub mod types;
 
 use health::Health;
 
+use crate::api::history_status::recent_failures;
 use crate::api::reported_status::Reported;
 use crate::api::status::{GoneNode, GoneState};
 use crate::api::{State, StatusReason, ValkeyCluster, ValkeyClusterStatus};
@@ -88,6 +90,8 @@ pub fn report(pass: &FinishedPass<'_>, Record { status: recorded, losses }: Reco
         backup: backup::backup_gauges(s, status.backup.as_ref()),
         journal_lag: journal::journal_lag(s, &status),
         tripped_fences: count(fences::tripped_primaries(&health).len()).into(),
+        failing_writes: failing_writes::failing_writes(&health),
+        recent_failures: count(recent_failures(&status.history, s.now)).into(),
         ..health.gauges()
     };
     let unwanted_losses = losses.iter().filter(|loss| loss.reason != StatusReason::KeysPurged).count();

@@ -12,10 +12,11 @@ use super::health::Health;
 use super::scheduler_messages::with_related_fields;
 use super::types::{Problem, short_list};
 use super::{
-    blocked_drain, copy_comparison, fences, lockout, member_problems, memory_pressure, modules, notices,
+    blocked_drain, copy_comparison, fences, lag, lockout, member_problems, memory_pressure, modules, notices,
     refused_writes, restore, rollout, stalls,
 };
-use crate::api::transfer_status::{BackupStatus, LastVerification};
+use crate::api::transfer_status::BackupStatus;
+use crate::api::verification_status::LastVerification;
 use crate::api::{Severity, StatusReason};
 use crate::model::step::Importance;
 use crate::model::{
@@ -70,6 +71,7 @@ pub(super) fn all_problems(
     all.extend(each(R::DrainBlocked, blocked_drain::blocked_drain(v, &all)));
     all.extend(each(R::FenceTripped, fences::tripped_fences(health)));
     all.extend(each(R::WritesSlowed, notices::throttled_writes(v)));
+    all.extend(each(R::WritesUnconfirmed, lag::unconfirmed_writes(v)));
     all.extend(each(R::ModulesNotLoaded, modules::modules_not_loaded(&s.desired)));
     all.extend(each(R::ModuleLimited, modules::module_limitations(v)));
     all.extend(each(R::RestoreIgnored, restore::ignored_rewind(s).or_else(|| restore::ignored_restore(s))));

@@ -8,7 +8,7 @@ use crate::model::minority::longest_pause_ms;
 use crate::model::pacing::LONGEST_PAUSE_MS;
 use crate::model::quantity::format_bytes;
 use crate::model::valkey_config::{MAXMEMORY, is_marked_by_guard};
-use crate::model::writes::{MIN_REPLICAS, WriteRefusal};
+use crate::model::writes::{MIN_REPLICAS, Rejection, WriteRefusal};
 use crate::model::{NodeReport, Shard};
 use crate::plan::analysis::fences::fast::is_tripped;
 use crate::plan::analysis::forks;
@@ -56,8 +56,7 @@ pub fn reason_for_error_reply(reply: &str) -> Option<StatusReason> {
 pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
     let mut members_by_cause: Vec<(WriteRefusal, Vec<&Member<'_>>)> = Vec::new();
     for (member, node) in v.shards().filter_map(|(shard, _)| v.primary(shard)) {
-        let Some(refusal) = node.write_refusal().filter(|r| !is_caused_by_operator(v, member, node, *r))
-        else {
+        let Some(refusal) = reported_refusal(v, member, node) else {
             continue;
         };
         match members_by_cause
@@ -71,6 +70,25 @@ pub(super) fn refused_writes(v: &ClusterView<'_>) -> Vec<Problem> {
     let problems =
         members_by_cause.into_iter().map(|(refusal, members)| refusal_problem(v, refusal, &members));
     problems.chain(memory_full(v)).collect()
+}
+
+/// Returns why a primary rejects writes, unless the operator means it to.
+pub(super) fn reported_refusal(
+    v: &ClusterView<'_>,
+    member: &Member<'_>,
+    node: &NodeReport,
+) -> Option<WriteRefusal> {
+    node.write_refusal().filter(|refusal| !is_caused_by_operator(v, member, node, *refusal))
+}
+
+/// Whether a primary is too full for writes, or keeps rejecting them with `OOM`.
+pub(super) fn is_out_of_memory(v: &ClusterView<'_>, member: &Member<'_>, node: &NodeReport) -> bool {
+    let (s, uid) = (v.snapshot, &member.pod.uid);
+    node.memory.is_some_and(|memory| memory.is_full(s.history.out_of_memory.contains(uid)))
+        || s.monitors
+            .symptoms
+            .get(uid)
+            .is_some_and(|symptoms| symptoms.rejection == Some(Rejection::OutOfMemory))
 }
 
 /// Whether the operator itself caused the rejection: through a fence, or transiently during formation, a failover,
@@ -146,8 +164,7 @@ fn refusal_problem(v: &ClusterView<'_>, refusal: WriteRefusal, members: &[&Membe
 fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
     let describe_if_full = |shard: Shard| {
         let (member, node) = v.primary(shard)?;
-        let was_full = v.snapshot.history.out_of_memory.contains(&member.pod.uid);
-        let memory = node.memory.filter(|memory| memory.is_full(was_full))?;
+        let memory = node.memory.filter(|_| is_out_of_memory(v, member, node))?;
         let cause = if has_lowered_maxmemory(member) { ", lowered because of memory pressure" } else { "" };
         Some(format!("shard {shard} ({}{cause})", format_bytes(memory.limit)))
     };
@@ -159,12 +176,19 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
         let is_derived = valkey_conf::memory_limit(desired).is_some()
             && !desired.config.keys().any(|key| key.eq_ignore_ascii_case(MAXMEMORY));
         let field = if is_derived { "spec.resources.limits.memory" } else { "maxmemory in spec.config" };
-let problem = format!("Writes are failing because maxmemory has been reached: {}", short_list(shards));
-        let next = format!(
-            "raise {field}, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
-        );
+        let problem =
+            format!("Writes are failing because maxmemory has been reached: {}", short_list(shards));
+        let next = format!("raise {field}, add shards, delete keys, or {}", eviction_advice(v));
         let mut remedies = Vec::from_iter(is_derived.then_some(Remedy::RaiseMemoryLimit));
         remedies.push(Remedy::RaiseShards);
         Problem { remedies, ..Problem::new(StatusReason::MemoryFull, Advice::new(problem, next)) }
     })
+}
+
+fn eviction_advice(v: &ClusterView<'_>) -> &'static str {
+    if v.responding().any(|(_, node)| node.memory.is_some_and(|memory| memory.evicts_only_expiring)) {
+        "give keys a TTL or set maxmemory-policy to allkeys-lru, since a volatile policy only evicts keys with a TTL"
+    } else {
+        "set maxmemory-policy in spec.config to one that evicts keys"
+    }
 }

@@ -38,6 +38,10 @@ pub struct Gauges {
     pub members: BTreeMap<String, i64>,
     /// The highest primary count on any worker, minus the lowest on a schedulable worker.
     pub worker_spread: i64,
+    /// The shards that reject or stall writes, each with the reason.
+    pub failing_writes: BTreeMap<Shard, StatusReason>,
+    /// The number of separate crashes and unplanned failovers in the last hour.
+    pub recent_failures: i64,
     /// Primaries whose fence has tripped.
     pub tripped_fences: i64,
     /// Certificate expiry as a Unix timestamp in seconds; `None` without TLS.
@@ -73,6 +77,10 @@ pub struct BackupGauges {
     pub last_success: Option<i64>,
     /// Whether a backup is outstanding: due, in progress or failed.
     pub is_due: bool,
+    /// When the newest backup of the time last passed its verification, as a Unix timestamp in seconds.
+    pub last_verification: Option<i64>,
+    /// Whether the newest backup failed its verification, or any backup was recently found damaged.
+    pub is_damaged: bool,
 }
 
 /// A problem to report in the status.

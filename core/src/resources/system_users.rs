@@ -56,6 +56,8 @@ pub const PURGE_PERMISSION: &str = "+memory|purge";
 /// Permission to stop a primary that is stuck in a script. Such a node rejects `ACL SETUSER`, so the operator cannot
 /// grant itself this permission only when it needs it.
 pub const SHUTDOWN_PERMISSION: &str = "+shutdown";
+/// Permissions for `kubectl valkey top`, which logs in as the operator if the `default` user is restricted.
+const DIAGNOSIS_PERMISSIONS: &str = "+slowlog|get +acl|log";
 /// Fencing permissions that the operator's user may lack on nodes created by an earlier release.
 pub const NEWER_FENCE_PERMISSIONS: [&str; 4] = ["+client|kill", "+wait", "+readonly", "+xread"];
 
@@ -123,6 +125,7 @@ pub fn user_permissions(user: &str) -> impl Iterator<Item = &'static str> + use<
             NO_EVICT_PERMISSION,
             PURGE_PERMISSION,
             SHUTDOWN_PERMISSION,
+            DIAGNOSIS_PERMISSIONS,
         ],
         REPLICATION_USER => &[REPLICATION_PERMISSIONS, ROLE_PERMISSION, HAND_OVER_PERMISSION],
         BACKUP_USER => &[

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{
     ClusterView, addresses, comparison_history, copy_history, isolation_history, loaded_modules,
-    loss_history, members_by_shard, memory_history, template_history, worker_history,
+    loss_history, members_by_shard, memory_history, outage_history, template_history, worker_history,
 };
 use crate::model::history::{DNS_CACHE, DepartedNode, HAND_OVER, ObservationHistory, SyncRecord};
 use crate::model::ids::{NodeId, PodUid, Shard, Version, WorkerName};
@@ -39,7 +39,11 @@ pub fn record_snapshot(history: &mut ObservationHistory, s: &Snapshot) {
     }
     addresses::record_clients(&mut history.clients, s);
     record_workers(history, s);
-    history.lag = super::lag::measure_lag(&history.lag, s, &members_by_shard(s, &loaded_modules(s)));
+    let shards = members_by_shard(s, &loaded_modules(s));
+    history.lag = super::lag::measure_lag(&history.lag, s, &shards);
+    history.outages = outage_history::outages_after(&history.outages, s, |shard| {
+        shards.get(&shard).map_or_default(Vec::as_slice)
+    });
     record_replication(history, s, &reports);
     copy_history::record_copies(history, s);
     comparison_history::record_replicas(&mut history.comparisons, s);

@@ -11,6 +11,7 @@ mod lag;
 mod loss_history;
 pub mod member;
 mod memory_history;
+pub(crate) mod outage_history;
 pub mod peer_lists;
 pub mod pings;
 mod template_history;

@@ -3,7 +3,7 @@
 //! `SimulatedCluster::after` applies changes in the `testkit::plan_world` notation, runs six passes of one second
 //! each, and returns the steps that start or stop a backup Pod.
 
-use valkey_cluster_core::api::transfer_status::VerificationResult;
+use valkey_cluster_core::api::verification_status::VerificationResult;
 use valkey_cluster_core::model::history::QuotaRefusals;
 use valkey_cluster_core::model::transfer::{
     BackedUp, BackupEntry, HeldBackup, HoldReason, LineageCause, Task, TransferResult, TransferState,
@@ -178,12 +178,12 @@ fn backup_briefly_yields_quota_to_member() {
     assert_eq!(c.after(&[]), [START_BACKUP], "backups should resume if yielding the quota did not help");
 }
 
-fn task_of(c: &SimulatedCluster) -> &Task {
+pub(crate) fn task_of(c: &SimulatedCluster) -> &Task {
     c.snapshot.kubernetes.transfers.backup.as_ref().unwrap().task.as_ref().unwrap()
 }
 
 /// Finishes the backup Pod with this result, and returns the resulting transfer steps.
-fn finish_backup_pod(c: &mut SimulatedCluster, result: TransferResult) -> Vec<String> {
+pub(crate) fn finish_backup_pod(c: &mut SimulatedCluster, result: TransferResult) -> Vec<String> {
     c.snapshot.kubernetes.transfers.backup.as_mut().unwrap().state = TransferState::Ended(result);
     c.after(&[])
 }
@@ -277,6 +277,7 @@ fn verification_waits_and_is_recorded_separately() {
         (c.count_events("BackupDamaged"), &c.status.backup.as_ref().unwrap().last_run),
         (1, &backups.unwrap().last_run)
     );
+    assert_eq!([c.after(&[]), c.after(&[SUCCEEDED])].concat(), [START_BACKUP, STOP_BACKUP]);
     assert_eq!(
         [c.after(&["backup verify=other"]), c.after(&[FAILED])].concat(),
         ["verify backup other", STOP_BACKUP]

@@ -35,8 +35,10 @@ const SCRAPE_INTERVAL: &str = "2s";
 const MIN_DURATION_MS: u32 = 5000;
 /// The rule evaluation interval.
 const EVALUATION_INTERVAL: &str = "1s";
+/// The shipped scrape interval, and the Prometheus Operator's default evaluation interval.
+const PRODUCTION_INTERVAL: &str = "30s";
 /// Timeout for new Pods to be scraped. Prometheus reloads its targets every 5 s.
-const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for a query.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the alert unit tests, which take 6 s on an idle machine.
@@ -69,7 +71,7 @@ impl Prometheus {
         std::fs::create_dir_all(&folder)?;
         test_rules(&programs, &folder)?;
         std::fs::write(folder.join("rules.yaml"), rule_groups(speedup)?.to_string())?;
-        std::fs::write(folder.join("prometheus.yaml"), configuration()?.to_string())?;
+        std::fs::write(folder.join("prometheus.yaml"), configuration(speedup)?.to_string())?;
         let log = std::fs::File::create(folder.join("log"))?;
         let mut command = sandbox.command_in_control(programs.join("prometheus"));
         command.current_dir(&folder).args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"]);
@@ -295,8 +297,10 @@ fn test_rules(programs: &Path, folder: &Path) -> Result<()> {
     run_for_stdout(&mut test, RULE_TEST_TIMEOUT).map(drop).context("run the alert tests in tests/alerts")
 }
 
-/// Returns the shipped scrape configuration, with short intervals and file-based discovery.
-fn configuration() -> Result<Value> {
+/// Returns the shipped scrape configuration, with file-based discovery. The intervals are short if alerts are sped up.
+fn configuration(speedup: u32) -> Result<Value> {
+    let [scrape_interval, evaluation_interval] =
+        if speedup > 1 { [SCRAPE_INTERVAL, EVALUATION_INTERVAL] } else { [PRODUCTION_INTERVAL; 2] };
     let mut config = monitoring_file("scrape-config.yaml")?;
     let jobs = config.pointer_mut("/scrape_configs").and_then(Value::as_array_mut).context("no jobs")?;
     for job in jobs {
@@ -305,10 +309,10 @@ fn configuration() -> Result<Value> {
         let rules = job.get_mut("relabel_configs").and_then(Value::as_array_mut);
         rules.context("a job has no relabel_configs")?.retain(|rule| !rule.to_string().contains("__meta_"));
         job.insert("file_sd_configs".to_owned(), json!([{ "files": [TARGETS_FILE] }]));
-        job.insert("scrape_interval".to_owned(), json!(SCRAPE_INTERVAL));
+        job.insert("scrape_interval".to_owned(), json!(scrape_interval));
     }
     let config = config.as_object_mut().context("the configuration should be an object")?;
-    config.insert("global".to_owned(), json!({ "evaluation_interval": EVALUATION_INTERVAL }));
+    config.insert("global".to_owned(), json!({ "evaluation_interval": evaluation_interval }));
     config.insert("rule_files".to_owned(), json!(["rules.yaml"]));
     Ok(json!(config))
 }
@@ -375,7 +379,7 @@ mod tests {
     #[test]
     fn parses_shipped_monitoring_files() {
         assert_eq!(rule_groups(60).unwrap()["groups"][0]["rules"][0]["for"], "5000ms");
-        assert_eq!(configuration().unwrap()["scrape_configs"][0]["scrape_interval"], SCRAPE_INTERVAL);
+        assert_eq!(configuration(60).unwrap()["scrape_configs"][0]["scrape_interval"], SCRAPE_INTERVAL);
         assert_eq!(monitoring_file("fleet.json").unwrap()["uid"], "valkey-fleet");
     }
 }

@@ -5,7 +5,8 @@
 ///
 /// * Too slow: `autoscaler` takes minutes to do what `scale_shards` does immediately,
 ///   `reproducible_image` builds twice, and `module_keys` takes four minutes. `module_matrix` repeats
-///   changes and faults in many combinations, and `saturation` runs for half an hour.
+///   changes and faults in many combinations, `saturation` runs for half an hour, and `incidents` waits for
+///   alerts in real time.
 /// * Too demanding: `client_libraries` and `external_client_libraries` need more language toolchains,
 ///   and `secure_start` compiles cert-manager. `many_clusters` compares timings, which are unreliable on a busy
 ///   machine.
@@ -58,6 +59,7 @@ pub(super) const FULL_ONLY: &[&str] = &[
     "frozen_guard",
     "host_names",
     "import",
+    "incidents",
     "job_queues",
     "killed_during_changes",
     "killed_during_creation",

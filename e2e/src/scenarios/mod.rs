@@ -139,6 +139,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         configuration::users::SCENARIO,
         configuration::exporter::SCENARIO,
         configuration::alerts::SCENARIO,
+        configuration::incidents::SCENARIO,
         configuration::password_rotation::SCENARIO,
         configuration::invalid_spec::SCENARIO,
         configuration::valkey_io_manifests::SCENARIO,
@@ -159,6 +160,7 @@ pub fn all_scenarios() -> Vec<Scenario> {
         operator::killed_during_changes::SCENARIO,
         operator::external_cluster::SCENARIO,
         plugin::plugin_commands::SCENARIO,
+        plugin::diagnosis::SCENARIO,
         // Listed after most CPU-heavy scenarios, so that it starts late. Its twelve nodes need both cores.
         rollout::required_spread::SCENARIO,
         plugin::broken_installations::SCENARIO,

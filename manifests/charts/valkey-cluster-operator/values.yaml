@@ -165,8 +165,8 @@ monitoring:
   runbookBase: ""
   # Per-alert overrides, such as `{ValkeyPodPending: {for: 30m}}`. `enabled: false` disables an alert.
   # `for`, `severity` and `expr` replace the defaults, while `labels` and `annotations` are merged.
-  # `threshold` is the fraction of `maxmemory` for `ValkeyMemoryNearlyFull` (0.85) and
-  # `ValkeyMemoryFull` (0.95), the days remaining for `ValkeyCertificateExpiresSoon` (14), and the
-  # number of errors in ten minutes for `ValkeyOperatorErrors` (10). Each problem fires only one
-  # alert, so do not rely on other alerts to cover a disabled one.
+  # `threshold` is the fraction of `maxmemory` for `ValkeyMemoryNearlyFull` (0.85), the days remaining
+  # for `ValkeyCertificateExpiresSoon` (14), and a count for `ValkeyRepeatedFailures` (3 in an hour),
+  # `ValkeyLoginsFailing` (5 in two minutes) and `ValkeyOperatorErrors` (10 in ten minutes). Each
+  # problem fires only one alert, so do not rely on other alerts to cover a disabled one.
   alerts: {}

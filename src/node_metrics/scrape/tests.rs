@@ -35,6 +35,7 @@ async fn node_at(address: &str, fixture: &str) -> MockServer {
 /// running.
 pub(crate) fn cluster(addresses: &[Option<SocketAddr>]) -> Cluster {
     let node = |(index, address): (usize, &Option<SocketAddr>)| Node {
+        slowest_reply: None,
         member: NodeLabels {
             namespace: "shop".into(),
             cluster: "cache".into(),

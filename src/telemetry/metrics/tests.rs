@@ -21,17 +21,13 @@ const DELETION_MARKER: [&str; 1] = [r#"valkey_operator_cluster_deleted{cluster="
 
 fn gauges(blocked: &[(&str, i64)]) -> ClusterGauges {
     ClusterGauges {
-        load: None,
-        last_backup: None,
-        journal_lag: None,
-        unconfirmed_write_age: None,
-        replica_lags: BTreeMap::new(),
-        is_backup_due: None,
         blocked: blocked.iter().map(|(code, n)| ((*code).to_owned(), *n)).collect(),
         shards: BTreeMap::from([("ok".into(), 3)]),
         members: BTreeMap::from([("in_sync".into(), 6)]),
         worker_spread: 1,
         certificate_expires: blocked.first().map(|(_, n)| *n),
+        failing_writes: blocked.iter().map(|(code, _)| ["0".to_owned(), (*code).to_owned()]).collect(),
+        ..ClusterGauges::default()
     }
 }
 

@@ -88,6 +88,7 @@ impl ForkGuards {
             allows_sync: false,
             fork_limit: Some(request.limits.memory),
             slows_writers: false,
+            stalls_writers: false,
             failure,
         };
         let state = Mutex::new((state, Instant::now()));

@@ -129,6 +129,7 @@ pub(super) async fn run_fork_guard(
         state.allows_sync = false;
         state.fork_limit = None;
         state.slows_writers = false;
+        state.stalls_writers = false;
         state.failure = failure.or(state.failure);
     });
     // Answer a request that was never confirmed. Dropping `reply` reports `GuardRefusal::Ended`, and sending
@@ -162,6 +163,7 @@ impl GuardTask {
             self.shared.update(|state| {
                 state.fork_limit = self.guard.fork_limit();
                 state.slows_writers = self.guard.delayed_ms() > 0;
+                state.stalls_writers = self.guard.stalls_writers();
                 if self.guard.has_completed_fork() {
                     state.failure = None;
                 }

@@ -21,7 +21,9 @@ use super::late_replies::LateReplies;
 use super::memory_watch::MemoryWatch;
 use super::offsets::RecentOffsets;
 use super::peer_watch::PeerWatch;
+use super::reply_times::ReplyTimes;
 use super::sections::SectionSchedule;
+use super::symptoms::SymptomWatch;
 use crate::model::backoff::doubled_delay;
 use crate::util::mutex::lock;
 use crate::util::ticks;
@@ -35,6 +37,7 @@ use crate::valkey::session::{Session, SharedConnection};
 
 static PING: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["PING"]]));
 static NODES: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["CLUSTER", "NODES"]]));
+static CLIENTS: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["CLIENT", "LIST", "TYPE", "normal"]]));
 static MEMORY_INFO: LazyLock<Vec<u8>> = LazyLock::new(|| encode([["INFO", "memory"]]));
 
 /// A monitor's intervals and timeouts.
@@ -164,6 +167,8 @@ pub(super) struct Link {
     pub(super) memory: MemoryWatch,
     /// The node's last offsets as a primary.
     pub(super) offsets: RecentOffsets,
+    pub(super) reply_times: ReplyTimes,
+    pub(super) symptoms: SymptomWatch,
     /// Whether to read `CLUSTER NODES` while the node is a primary.
     pub(super) watches_peers: bool,
 }
@@ -194,6 +199,7 @@ impl HealthMonitor {
             report(Change::Up);
             let Err(why) = self.poll(&mut node, &mut report).await;
             drop(node);
+            lock(&self.link).reply_times.record_wait(Instant::now());
             report(Change::Lost(why));
         }
     }
@@ -270,6 +276,9 @@ impl HealthMonitor {
             }
             let command = sections.next_command(&lock(&self.link).memory);
             let mut info = self.read_info(node, &encode([command])).await?;
+            if self.watch_symptoms(node, &info).await? {
+                report(Change::Unsettled);
+            }
             info.keep_unread_sections(previous.as_ref());
             sections.record(&info);
             lock(&self.contact).record_reply(&info, Instant::now());
@@ -296,6 +305,17 @@ impl HealthMonitor {
         }
     }
 
+    /// Records what a reply shows about the clients, and returns whether that has changed.
+    async fn watch_symptoms(&self, node: &mut Session, info: &HealthInfo) -> Result<bool, ValkeyError> {
+        let Some(counters) = info.counters() else { return Ok(false) };
+        let may_have_waiters = info.is_primary && info.has_blocked_clients;
+        if may_have_waiters && lock(&self.link).symptoms.needs_client_list(Instant::now()) {
+            let reply = self.health_check(node, &CLIENTS).await?;
+            lock(&self.link).symptoms.record_clients(&reply.lossy_text().unwrap_or_default(), Instant::now());
+        }
+        Ok(lock(&self.link).symptoms.record(counters, Instant::now()))
+    }
+
     async fn read_info(&self, node: &mut Session, command: &[u8]) -> Result<HealthInfo, ValkeyError> {
         let reply = self.health_check(node, command).await?;
         Ok(HealthInfo::parse(&reply.lossy_text().unwrap_or_default()))
@@ -304,6 +324,7 @@ impl HealthMonitor {
     /// Returns the reply to a health check, or `Nil` for an error reply such as `LOADING` or `BUSY`, which still shows
     /// that the node is alive.
     async fn health_check(&self, node: &mut Session, command: &[u8]) -> Result<Reply, ValkeyError> {
+        lock(&self.link).reply_times.record_wait(Instant::now());
         let mut call = pin!(node.call(command));
         let response = if let Ok(response) = timeout(self.settings.late, &mut call).await {
             response
@@ -313,7 +334,7 @@ impl HealthMonitor {
         };
         match response? {
             Err(why) if !why.is_connection_error() => Ok(Reply::Nil),
-            response => response,
+            response => response.inspect(|_| lock(&self.link).reply_times.record_reply(Instant::now())),
         }
     }
 }

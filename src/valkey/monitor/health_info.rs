@@ -3,6 +3,8 @@
 
 use memchr::{memchr, memchr_iter};
 
+use super::symptoms::Counters;
+use crate::model::writes::Rejection;
 use crate::valkey::protocol::parse_replica_line;
 
 /// A replica acknowledges once a second. After more than this many seconds, it also reports its own link as stalled.
@@ -51,6 +53,7 @@ pub(super) struct HealthInfo {
     /// `used_memory_rss` in bytes, if the `memory` section was requested.
     pub(super) rss: Option<u64>,
     pub(super) evicted_clients: Option<u64>,
+    counters: Counters,
 }
 
 impl HealthInfo {
@@ -68,7 +71,15 @@ impl HealthInfo {
         info
     }
 
+    /// Returns the counters if the reply has all sections. Call it before `keep_unread_sections`.
+    pub(super) fn counters(&self) -> Option<&Counters> {
+        self.rejected_connections.map(|_| &self.counters)
+    }
+
     fn add_field(&mut self, name: &str, value: &str) {
+        if let Some(error) = name.strip_prefix("errorstat_").and_then(Rejection::from_prefix) {
+            self.counters.errors.insert(error, first_count(value));
+        }
         if name.starts_with("cmdstat_") {
             return self.add_command_statistics(name, value);
         }
@@ -112,6 +123,7 @@ impl HealthInfo {
     fn add_command_statistics(&mut self, name: &str, value: &str) {
         let administrative = self.administrative_commands.get_or_insert_default();
         match name {
+            "cmdstat_waitaof" => self.counters.waitaof_calls = first_count(value),
             "cmdstat_client|kill" => value.clone_into(&mut self.client_kill_stats),
             "cmdstat_config|set"
             | "cmdstat_acl|setuser"
@@ -156,6 +168,11 @@ impl HealthInfo {
     fn triggers(&self) -> impl PartialEq {
         (&self.trigger_fields, &self.administrative_commands, self.rejected_connections)
     }
+}
+
+/// Returns the first number in a value such as `calls=7,usec=20`.
+fn first_count(value: &str) -> u64 {
+    value.split(['=', ',']).nth(1).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -7,7 +7,9 @@ mod late_replies;
 mod memory_watch;
 mod offsets;
 mod peer_watch;
+mod reply_times;
 mod sections;
+mod symptoms;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -25,6 +27,7 @@ use crate::model::Moment;
 use crate::model::fence::LastContact;
 use crate::model::memory_pressure::PressureLevels;
 use crate::model::offset_log::OffsetSample;
+use crate::model::writes::ClientSymptoms;
 use crate::util::mutex::lock;
 use crate::util::ticks::last_tick;
 use connection::{Change, Event, HealthMonitor, Link, MonitorSettings};
@@ -32,6 +35,8 @@ use contact::ContactLog;
 use late_replies::LateReplies;
 use memory_watch::MemoryWatch;
 use offsets::RecentOffsets;
+use reply_times::ReplyTimes;
+use symptoms::SymptomWatch;
 
 /// Maximum concurrent connection attempts. This allows a thousand nodes per second without a spike at
 /// startup.
@@ -169,6 +174,13 @@ where
         }
     }
 
+    /// Tells the monitors of these members that a write is overdue for its confirmation.
+    pub fn set_overdue_confirmations(&self, cluster: &C, members: &BTreeSet<M>) {
+        for (member, handle) in lock(&self.handles).get(cluster).into_iter().flatten() {
+            lock(&handle.link).symptoms.is_confirmation_overdue = members.contains(member);
+        }
+    }
+
     /// Tells the monitors which ping interval to set on all connected members when one replies late, in milliseconds.
     pub fn set_short_ping_interval(&self, cluster: &C, ms: Option<u32>) {
         let order = ms.map(|ms| (ms, self.shared_connections(cluster).into_values().collect()));
@@ -273,9 +285,28 @@ where
 
     /// Returns each primary's last offsets, on a clock that now shows `now`.
     pub fn offsets(&self, cluster: &C, now: Moment) -> BTreeMap<M, Vec<OffsetSample>> {
+        self.read_links(cluster, |link| Some(link.offsets.samples(now)))
+    }
+
+    /// Returns since when each member has owed a reply, on a clock that now shows `now`.
+    pub fn unanswered_since(&self, cluster: &C, now: Moment) -> BTreeMap<M, Moment> {
+        self.read_links(cluster, |link| Some(now - link.reply_times.unanswered_since?.elapsed()))
+    }
+
+    /// Returns each member's slowest recent reply.
+    pub fn slowest_replies(&self, cluster: &C) -> BTreeMap<M, Duration> {
+        self.read_links(cluster, |link| link.reply_times.slowest())
+    }
+
+    /// Returns what each member's counters show about its clients.
+    pub fn symptoms(&self, cluster: &C) -> BTreeMap<M, ClientSymptoms> {
+        self.read_links(cluster, |link| Some(link.symptoms.symptoms))
+    }
+
+    fn read_links<T>(&self, cluster: &C, read: impl Fn(&Link) -> Option<T>) -> BTreeMap<M, T> {
         let clusters = lock(&self.handles);
         let links = clusters.get(cluster).into_iter().flatten();
-        links.map(|(member, handle)| (member.clone(), lock(&handle.link).offsets.samples(now))).collect()
+        links.filter_map(|(member, handle)| Some((member.clone(), read(&lock(&handle.link))?))).collect()
     }
 
     /// Returns the current connection counts.
@@ -304,6 +335,8 @@ where
             connection: None,
             memory: MemoryWatch::default(),
             offsets: RecentOffsets::default(),
+            reply_times: ReplyTimes::default(),
+            symptoms: SymptomWatch::default(),
             watches_peers: false,
         }));
         let monitor = HealthMonitor {

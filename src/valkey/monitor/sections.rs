@@ -24,6 +24,7 @@ impl SectionSchedule {
         let is_full = self.polls.is_multiple_of(POLLS_PER_ROUND);
         let optional = [
             ("stats", is_full),
+            ("errorstats", is_full),
             ("commandstats", is_full || self.may_have_fence),
             ("memory", memory.levels.is_some() && (is_full || self.is_active || memory.is_near_limit())),
         ];
@@ -57,7 +58,7 @@ mod tests {
             schedule.record(&HealthInfo::parse(&reply));
             sections
         };
-        let all = "stats commandstats memory";
+        let all = "stats errorstats commandstats memory";
         assert_eq!(
             [(7, 0), (7, 0), (7, 1), (9, 0), (9, 0), (9, 0), (9, 0)].map(optional_sections),
             [all, "memory", "", "commandstats", "memory", all, ""]

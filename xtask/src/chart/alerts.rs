@@ -10,24 +10,16 @@ use crate::monitoring::rule_groups;
 struct Threshold {
     alert: &'static str,
     default: f64,
-    /// The alerts that use this threshold, each with its comparison operator.
-    uses: &'static [(&'static str, &'static str)],
+    /// The comparison operator in front of it.
+    operator: &'static str,
 }
 
 const THRESHOLDS: &[Threshold] = &[
-    Threshold { alert: "ValkeyMemoryNearlyFull", default: 0.85, uses: &[("ValkeyMemoryNearlyFull", ">")] },
-    // The critical threshold is also the warning's upper bound.
-    Threshold {
-        alert: "ValkeyMemoryFull",
-        default: 0.95,
-        uses: &[("ValkeyMemoryFull", ">="), ("ValkeyMemoryNearlyFull", "<")],
-    },
-    Threshold {
-        alert: "ValkeyCertificateExpiresSoon",
-        default: 14.0,
-        uses: &[("ValkeyCertificateExpiresSoon", "<")],
-    },
-    Threshold { alert: "ValkeyOperatorErrors", default: 10.0, uses: &[("ValkeyOperatorErrors", ">")] },
+    Threshold { alert: "ValkeyMemoryNearlyFull", default: 0.85, operator: ">" },
+    Threshold { alert: "ValkeyRepeatedFailures", default: 3.0, operator: ">=" },
+    Threshold { alert: "ValkeyLoginsFailing", default: 5.0, operator: ">" },
+    Threshold { alert: "ValkeyCertificateExpiresSoon", default: 14.0, operator: "<" },
+    Threshold { alert: "ValkeyOperatorErrors", default: 10.0, operator: ">" },
 ];
 
 /// Returns the default thresholds, keyed by alert name.
@@ -42,20 +34,18 @@ pub(super) fn default_thresholds() -> Value {
 /// If a comparison listed in [`THRESHOLDS`] does not appear exactly once in its expression.
 pub(super) fn groups_with_placeholders() -> Result<Value> {
     let mut groups = rule_groups();
-    for Threshold { alert, default, uses } in THRESHOLDS {
-        for (alert_name, operator) in *uses {
-            let comparison = format!("{operator} {default}");
-            let expression = alert_expression(&mut groups, alert_name);
-            let text = expression.as_deref().and_then(Value::as_str).unwrap_or_default();
-            ensure!(
-                text.matches(&comparison).count() == 1,
-                "the alert {alert_name} must contain `{comparison}` exactly once: fix {}",
-                file!()
-            );
-            let text = text.replace(&comparison, &format!("{operator} ${{{alert}}}"));
-            if let Some(expression) = expression {
-                *expression = json!(text);
-            }
+    for Threshold { alert, default, operator } in THRESHOLDS {
+        let comparison = format!("{operator} {default}");
+        let expression = alert_expression(&mut groups, alert);
+        let text = expression.as_deref().and_then(Value::as_str).unwrap_or_default();
+        ensure!(
+            text.matches(&comparison).count() == 1,
+            "the alert {alert} must contain `{comparison}` exactly once: fix {}",
+            file!()
+        );
+        let text = text.replace(&comparison, &format!("{operator} ${{{alert}}}"));
+        if let Some(expression) = expression {
+            *expression = json!(text);
         }
     }
     Ok(groups)

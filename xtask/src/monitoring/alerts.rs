@@ -23,23 +23,26 @@ pub const GROUPS: [(&str, &[Alert]); 5] = [
 ];
 
 const CLUSTER_ALERTS: &[Alert] = &[
+    // The second clause is for a fence that trips while there is no leader, which only the standby reports.
     Alert {
-        name: "ValkeyShardDown",
+        name: "ValkeyWritesFailing",
         severity: Critical,
         minutes: 1,
-        expression: r#"max by (@) (valkey_operator_shards{state="lost"}) > 0"#,
-        summary: "{{ $value }} shards in @ have no primary",
-        description: "Their keys cannot be read or written. Check the ValkeyCluster status for the affected \
-                      shards and the reason.",
+        expression: "max by (@, shard, reason) (valkey_operator_writes_failing) \
+                     or on (@) label_replace(max by (@) (valkey_operator_fences_tripped) > 0, \
+                     \"reason\", \"FenceTripped\", \"\", \"\")",
+        summary: "Writes to @ are failing{{ with $labels.shard }} in shard {{ . }}{{ end }}: {{ $labels.reason }}",
+        description: "The shard has been rejecting or stalling writes for a minute. Run kubectl valkey status for the \
+                      details and the fix.",
     },
     Alert {
-        name: "ValkeyFenceTripped",
-        severity: Critical,
-        minutes: 1,
-        expression: "max by (@) (valkey_operator_fences_tripped) > 0",
-        summary: "{{ $value }} primaries in @ are fenced",
-        description: "They reject writes without their replicas. Check the replicas' network, and the operator's \
-                      access to the API server.",
+        name: "ValkeyRepeatedFailures",
+        severity: Warning,
+        minutes: 0,
+        expression: "max by (@) (valkey_operator_recent_failures) >= 3",
+        summary: "@ has had {{ $value }} crashes or unplanned failovers in the last hour",
+        description: "Each was repaired, but may have lost the latest writes. Run kubectl valkey status for their \
+                      causes and workers, and kubectl valkey logs for stack traces.",
     },
     // A new leader may count a loss before it is first scraped, in which case `increase` sees no change. The
     // second clause therefore matches a new series with a non-zero value.
@@ -112,8 +115,8 @@ const CLUSTER_ALERTS: &[Alert] = &[
         expression: "max by (@) (valkey_operator_condition{condition=\"Ready\"}) == 0 \
                      unless max by (@) (increase(valkey_operator_migrated_slots_total[15m])) > 0 \
                      unless max by (@) (changes(valkey_operator_members{state=\"ready\"}[15m])) > 0 \
-                     unless max by (@) (ALERTS{alertstate=\"firing\", alertname=~\"ValkeyShardDown|\
-                     ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyMemoryFull|\
+                     unless max by (@) (ALERTS{alertstate=\"firing\", alertname=~\"ValkeyWritesFailing|\
+                     ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|\
                      ValkeyReplicaLagging|ValkeyCertificateRefused\"})",
         summary: "@ is not Ready and is not making progress",
         description: "No other alert explains this. Check the ValkeyCluster's Ready condition.",
@@ -154,27 +157,29 @@ const CLUSTER_ALERTS: &[Alert] = &[
 
 // Other redis_exporter instances use the same metric names, so filter on our `valkey_cluster` label.
 const NODE_ALERTS: &[Alert] = &[
+    // A `volatile-*` policy only evicts keys with a TTL, so it is no help if hardly any key has one.
     Alert {
         name: "ValkeyMemoryNearlyFull",
         severity: Warning,
         minutes: 10,
         expression: "max by (@, shard) (\
                      redis_memory_used_bytes{valkey_cluster!=\"\", role=\"master\"} \
-                     / redis_memory_max_bytes and on (@, valkey_pod) \
-                     redis_instance_info{maxmemory_policy=\"noeviction\"}) > 0.85 < 0.95",
+                     / redis_memory_max_bytes and on (@, valkey_pod) (\
+                     redis_instance_info{maxmemory_policy=\"noeviction\"} \
+                     or redis_instance_info{maxmemory_policy=~\"volatile-.*\"} and on (@, valkey_pod) \
+                     sum by (@, valkey_pod) (10 * redis_db_keys_expiring - redis_db_keys) < 0)) > 0.85 < Inf \
+                     unless on (@, shard) valkey_operator_writes_failing{reason=\"MemoryFull\"}",
         summary: "Shard {{ $labels.shard }} of @ is using {{ $value | humanizePercentage }} of its memory",
-        description: "Its maxmemory-policy is noeviction, so writes will fail once memory is full.",
+        description: "Its maxmemory-policy can evict few keys or none, so writes will fail once memory is full.",
     },
+    // The window is shorter than the wait, so a single burst does not fire.
     Alert {
-        name: "ValkeyMemoryFull",
-        severity: Critical,
-        minutes: 2,
-        expression: "max by (@, shard) (\
-                     redis_memory_used_bytes{valkey_cluster!=\"\", role=\"master\"} \
-                     / redis_memory_max_bytes and on (@, valkey_pod) \
-                     redis_instance_info{maxmemory_policy=\"noeviction\"}) >= 0.95 < Inf",
-        summary: "Shard {{ $labels.shard }} of @ is out of memory",
-        description: "Writes are failing or soon will. Reads are not affected.",
+        name: "ValkeyLoginsFailing",
+        severity: Warning,
+        minutes: 3,
+        expression: "sum by (@) (increase(redis_acl_access_denied_auth_total{valkey_cluster!=\"\"}[2m])) > 5",
+        summary: "Logins to @ keep failing",
+        description: "A client is using a wrong or outdated password. Run kubectl valkey top for its user and address.",
     },
     Alert {
         name: "ValkeyConnectionsRejected",
@@ -241,20 +246,20 @@ const BACKUP_ALERTS: &[Alert] = &[
         name: "ValkeyJournalBehind",
         severity: Warning,
         minutes: 5,
-        expression: "max by (@) (valkey_operator_journal_lag_seconds) > 90",
+        expression: "max by (@) (valkey_operator_journal_lag_seconds) > 90 \
+                     unless on (@) valkey_operator_writes_failing{reason=\"WritesUnconfirmed\"}",
         summary: "Continuous backup of @ is lagging",
         description: "Writes from the last {{ $value | humanizeDuration }} cannot be restored, and WAITAOF \
                       times out. Check the ContinuousBackupReady condition.",
     },
     Alert {
-        name: "ValkeyWritesUnconfirmed",
+        name: "ValkeyBackupDamaged",
         severity: Warning,
-        minutes: 5,
-        expression: "max by (@) (valkey_operator_unconfirmed_write_age_seconds) > 90 \
-                     unless max by (@) (valkey_operator_journal_lag_seconds) > 90",
-        summary: "Writes to @ are not being confirmed",
-        description: "WAITAOF has not confirmed the writes of the last {{ $value | humanizeDuration }}. Check the \
-                      ValkeyCluster status for a lagging replica or journal Pod.",
+        minutes: 0,
+        expression: "max by (@) (valkey_operator_backup_damaged) == 1",
+        summary: "A backup of @ has failed its verification",
+        description: "The operator replaces a damaged backup, and keeps the last good one. Run kubectl valkey status, \
+                      and find out what modified the storage.",
     },
 ];
 
@@ -285,7 +290,7 @@ const OPERATOR_ALERTS: &[Alert] = &[
         expression: "count(up{metrics_path=\"/metrics/nodes\"} == 0 \
                      and on (instance) valkey_operator_leader == 1)",
         summary: "Prometheus cannot scrape Valkey node metrics",
-        description: "Memory and connection alerts cannot fire, and autoscalers have no data. Check the \
+        description: "Memory, login and connection alerts cannot fire, and autoscalers have no data. Check the \
                       Prometheus targets page for the error.",
     },
 ];

@@ -24,7 +24,8 @@ const NODE_FAMILIES: &str = "
     redis_acl_access_denied_auth_total redis_replica_resyncs_full redis_connected_slaves
     redis_master_repl_offset redis_replication_backlog_bytes redis_cpu_sys_main_thread_seconds_total
     redis_cpu_user_main_thread_seconds_total redis_cluster_state redis_cluster_slots_assigned
-    redis_cluster_slots_pfail redis_cluster_slots_fail";
+    redis_cluster_slots_pfail redis_cluster_slots_fail redis_eventloop_duration_cmd_sum_usec_total
+    valkey_slowest_reply_seconds";
 
 /// `PromQL` keywords that need not be followed by parentheses.
 const KEYWORDS: [&str; 9] = ["and", "or", "unless", "by", "on", "offset", "sum", "max", "min"];

@@ -4,7 +4,7 @@ use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::api::annotations::VERIFY_BACKUP;
-use valkey_cluster_core::api::transfer_status::VerificationResult;
+use valkey_cluster_core::api::verification_status::VerificationResult;
 
 use crate::args::RequestArguments;
 use crate::commands::follow::follow_until;

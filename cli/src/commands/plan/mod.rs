@@ -149,7 +149,7 @@ async fn forecast_patch(
     if !unknown.is_empty() {
         return Ok(Forecast { refused: unknown, ..Forecast::default() });
     }
-    let (new, unchecked) = match dry_run_patch(connection, metadata, old, patch).await? {
+    let (new, unchecked) = match Box::pin(dry_run_patch(connection, metadata, old, patch)).await? {
         Ok(admitted) => admitted,
         Err(refusal) => return Ok(Forecast { refused: vec![refusal], ..Forecast::default() }),
     };

@@ -262,6 +262,11 @@ impl ForkGuard {
         self.writers.delayed_ms()
     }
 
+    /// Whether writes have recently waited for a second or more.
+    pub fn stalls_writers(&self) -> bool {
+        self.writers.are_stalled()
+    }
+
     /// Whether writes were delayed for several seconds longer than the slowest supported storage would need for the
     /// data copied so far.
     pub fn has_excess_delay(&self) -> bool {

@@ -13,6 +13,11 @@ use crate::model::pacing::{
 };
 use crate::model::valkey_config::REPLICATION_TIMEOUT_S;
 
+/// A wait of this many milliseconds is a stall. Many clients time out soon after.
+const STALL_MS: u64 = 1_000;
+/// Stalls with less than this many milliseconds between them count as one.
+const STALL_MEMORY_MS: u64 = 20_000;
+
 /// The sampling interval while writes are unthrottled or fully paused, in milliseconds.
 pub(super) const POLL_MS: u64 = 20;
 /// The interval between batches while clients are idle, in milliseconds.
@@ -59,6 +64,8 @@ pub(super) struct WriteThrottle {
     changes_at_admission: u64,
     /// How long writes have waited since the last admission, in milliseconds.
     waited_ms: u64,
+    /// When writes last had waited for [`STALL_MS`], unless that is over [`STALL_MEMORY_MS`] ago.
+    stalled_at_ms: Option<u64>,
     /// When the last wait and admission would have ended, if round trips and scheduling took no time.
     planned_end_ms: Option<u64>,
     /// When the running child was first seen.
@@ -101,6 +108,7 @@ impl WriteThrottle {
             next_reading: NextReading::DecidesPace,
             changes_at_admission: 0,
             waited_ms: 0,
+            stalled_at_ms: None,
             planned_end_ms: None,
             forked_at_ms: None,
             sent_at_start: None,
@@ -126,6 +134,10 @@ impl WriteThrottle {
         self.delayed_ms
     }
 
+    pub(super) fn are_stalled(&self) -> bool {
+        self.stalled_at_ms.is_some()
+    }
+
     pub(super) fn has_excess_delay(&self) -> bool {
         self.delayed_ms > self.justified_delay_ms + MAX_EXCESS_DELAY_MS
     }
@@ -139,6 +151,7 @@ impl WriteThrottle {
         reading: &Reading,
         limits: &ForkLimits,
     ) -> Result<Vec<Action>, GuardFailure> {
+        self.record_stall(reading.sample.at_ms);
         self.record_progress(reading, limits);
         self.detect_foreign_pause(reading, limits);
         match self.next_reading {
@@ -296,6 +309,13 @@ impl WriteThrottle {
         self.pause = Some(Pause { at_ms: sample.at_ms, ms: ms.max(previous_ms) });
         actions.push(Action::Pause(ms));
         actions
+    }
+
+    fn record_stall(&mut self, now_ms: u64) {
+        if self.waited_ms >= STALL_MS {
+            self.stalled_at_ms = Some(now_ms);
+        }
+        self.stalled_at_ms.take_if(|at_ms| now_ms > *at_ms + STALL_MEMORY_MS);
     }
 
     fn record_delay(&mut self, ms: u64) {

@@ -62,6 +62,12 @@ pub struct BackupRecord {
     pub held: BTreeSet<String>,
     /// The name of the last successful backup.
     pub newest: Option<String>,
+    /// Whether a verification has found that backup damaged.
+    pub is_damaged: bool,
+    /// The backup that retention must spare.
+    pub last_good: Option<String>,
+    /// When the next automatic verification is due.
+    pub verify_at: Option<Moment>,
 }
 
 /// The journal's state as recorded in the status.
@@ -87,7 +93,7 @@ pub struct RefillSource {
 /// The last finished backup verification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerificationRecord {
-    /// The annotation value that requested the verification.
+    /// The value of the requesting annotation when the verification started.
     pub request: String,
     /// The outcome.
     pub run: LastRun,

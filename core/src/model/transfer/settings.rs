@@ -27,6 +27,8 @@ pub struct BackupSettings {
     pub schedule: Option<String>,
     /// The retention policy.
     pub keep: Retention,
+    /// Whether backups are verified without a request.
+    pub verifies: bool,
     /// Whether all shards are captured at the same point in time.
     pub consistency: Consistency,
     /// Whether a shard that has lost all copies is loaded from the newest backup.
@@ -224,12 +226,21 @@ pub struct Retention {
     /// The names of held backups that the user has released.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub released: BTreeSet<String>,
+    /// The backup to fall back on if later ones turn out to be damaged. It is kept unless it is released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_good: Option<String>,
 }
 
 impl Retention {
     /// Creates a policy with no pinned or released backups.
     pub fn new(last: u32, days: u32) -> Self {
-        Self { last, days, pinned: BTreeSet::new(), released: BTreeSet::new() }
+        Self { last, days, pinned: BTreeSet::new(), released: BTreeSet::new(), last_good: None }
+    }
+
+    /// Whether this backup is kept whatever its age.
+    pub fn spares(&self, name: &str) -> bool {
+        self.pinned.contains(name)
+            || (self.last_good.as_deref() == Some(name) && !self.released.contains(name))
     }
 }
 

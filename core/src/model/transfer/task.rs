@@ -112,7 +112,8 @@ pub struct Trigger {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub avoided_workers: BTreeSet<WorkerName>,
     /// A backup that must exist in the storage. Set when a refill reads a different storage than
-    /// `status.backup.refillFrom` names, because that storage might hold only outdated backups.
+    /// `status.backup.refillFrom` names, because that storage might hold only outdated backups. A verification
+    /// requires the newest backup in the status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_backup: Option<String>,
 }

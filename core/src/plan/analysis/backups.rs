@@ -25,8 +25,7 @@ pub enum BackupCause {
 /// or pending.
 pub fn next_backup(s: &Snapshot) -> Option<(Moment, BackupCause)> {
     let settings = s.desired.backup.as_ref()?;
-    let storage = fingerprint_of(&settings.storage);
-    let Some(last) = s.recorded.backup.as_ref().filter(|last| last.storage == storage) else {
+    let Some(last) = current_backup_record(s) else {
         return Some((s.now, BackupCause::Other("the storage is new")));
     };
     if s.requests.backup.is_some() && s.requests.backup != last.request {
@@ -41,6 +40,12 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, BackupCause)> {
             s.now,
             BackupCause::Other("the last one may have been read from a replica that differed"),
         ));
+    }
+    // The backoff keeps a storage that damages every backup from causing one fork after another.
+    if last.run.failures == 0 && last.is_damaged {
+        let retry_at =
+            s.recorded.verification.as_ref().and_then(|last| last.run.retry_at(s.desired.generation));
+        return Some((retry_at.unwrap_or(s.now), BackupCause::Other("the last one is damaged")));
     }
     // The spec has released a held backup. Take a new backup, because a later restore can only learn of the release
     // from a backup's manifest.
@@ -58,6 +63,28 @@ pub fn next_backup(s: &Snapshot) -> Option<(Moment, BackupCause)> {
     } else {
         planned
     })
+}
+
+/// Whether a user, `WAITAOF` or a repair is waiting for a backup, as opposed to only the schedule.
+pub(crate) fn is_backup_awaited(s: &Snapshot) -> bool {
+    let Some(last) = current_backup_record(s) else { return true };
+    (s.requests.backup.is_some() && s.requests.backup != last.request)
+        || last.is_damaged
+        || s.recorded.copies.needs_backup
+        || s.rewind_without_backup().is_some()
+        || journal_report(s).is_some_and(|report| report.wants_backup.is_some() && !report.is_whole)
+}
+
+/// Returns the last backup run, if it used the storage in the spec.
+pub(crate) fn current_backup_record(s: &Snapshot) -> Option<&BackupRecord> {
+    let storage = fingerprint_of(&s.desired.backup.as_ref()?.storage);
+    s.recorded.backup.as_ref().filter(|last| last.storage == storage)
+}
+
+/// Whether this value of the annotation asks for a verification that has not ended yet.
+pub(crate) fn is_open_verification_request(s: &Snapshot, request: Option<&String>) -> bool {
+    request
+        .is_some_and(|request| s.recorded.verification.as_ref().is_none_or(|last| last.request != *request))
 }
 
 /// Returns when a backup requested by the journal is due. It is delayed by the duration of the previous backup, so

@@ -1,10 +1,15 @@
 //! Queries about the journal, the continuous backup's log of writes. No other work waits for a broken
 //! journal.
 
+use crate::model::Shard;
+use crate::model::lag::LagHistory;
 use crate::model::transfer::journal::{JournalReport, REPLAY_SINCE};
 use crate::model::transfer::{BackupSettings, JOURNAL_TIMEOUT_MS, TransferState, fingerprint_of};
 use crate::model::{Fingerprint, Snapshot, Version};
 use crate::view::{ClusterView, Member};
+
+/// How much longer than the journal's interval a confirmation may take, as in a failover, in milliseconds.
+const TOLERATED_CONFIRMATION_DELAY_MS: i64 = 15_000;
 
 /// How long other work waits for a new journal Pod, in milliseconds.
 const START_TIMEOUT_MS: i64 = 60_000;
@@ -106,4 +111,13 @@ pub(crate) fn awaits_journal(v: &ClusterView<'_>, primary: &Member<'_>) -> bool 
         Some(report) => report.is_whole && report.problem.is_none() && !report.followed.contains(&node.id),
         None => is_journal_starting(v),
     }
+}
+
+/// Whether a write in this shard has been unconfirmed for much longer than the journal's interval. If the journal has
+/// never reported on the shard, none of its writes is confirmed.
+pub fn is_confirmation_overdue(s: &Snapshot, lag: &LagHistory, shard: Shard) -> bool {
+    let interval_ms = s.desired.backup.as_ref().and_then(|backup| backup.journal_interval_ms);
+    let (Some(interval_ms), Some(lag)) = (interval_ms, lag.shards.get(&shard)) else { return false };
+    lag.log.lag(lag.confirmed.unwrap_or(0), s.now).ms
+        > i64::from(interval_ms) + TOLERATED_CONFIRMATION_DELAY_MS
 }

@@ -1,8 +1,9 @@
 //! Deletes Pods that hold no data: exited Pods, and empty ones that are outdated or blocking a drain.
 //!
-//! An exited Pod is kept until it has a replacement, while it is needed as proof of its node's death, and while it
-//! shows why new Pods keep failing.
+//! An exited Pod is kept until it has a replacement, while it is needed as proof of its node's death, while it
+//! shows why new Pods keep failing, and until its crash report has been read.
 
+use crate::model::crash::CrashLog;
 use crate::model::step::DeletionPrecondition;
 use crate::model::{ApiStep, BlockReason, NodeId, Observed, Phase, Plan, Proposal, Reason, Shard, Stage};
 use crate::plan::analysis::liveness;
@@ -19,6 +20,10 @@ pub(crate) fn delete_finished_pods(v: &ClusterView<'_>) -> Plan {
             Phase::Finished { .. } if is_still_needed(v, m) => report_failure(v, m, &mut plan),
             // A Pod that proves a node's death is kept until that evidence has been used.
             Phase::Finished { .. } if evidence_pods.contains(&m.pod.uid) => {}
+            Phase::Finished { .. } if m.pod.crash_log == CrashLog::Reading => {
+                let message = format!("Reading the crash report of {}", m.pod.name);
+                plan.wait(Some(m.pod.shard), Stage::RemovingPods, message);
+            }
             Phase::Finished { .. } => {
                 let suffix = problem_suffix(m);
                 let note = format!("its container has exited{suffix}");

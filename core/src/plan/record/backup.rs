@@ -3,7 +3,7 @@
 use super::journal::continuous_status;
 use super::pass::FinishedPass;
 use super::transfer_runs::{EndedRun, ended_run, recorded_run};
-use super::verification::record_failed_verification;
+use super::verification::{record_verification, schedule_verification};
 use crate::api::convert::{ROUND_UP, api_count, api_time, moment_of};
 use crate::api::transfer_status::{BackupStatus, HeldBackup, OTHER_CLUSTER, RecentBackup, RefillFrom};
 use crate::model::quantity::format_count;
@@ -24,10 +24,15 @@ pub(super) fn backup_status(pass: &FinishedPass<'_>) -> Option<BackupStatus> {
     let is_running = s.kubernetes.transfers.is_backing_up();
     status.running = is_running.then(|| transfer_pod_name(&s.desired.key.name, TransferKind::Backup));
     let refill_from = status.refill_from.take();
+    let previous_backup = newest_backup(s, &status).map(str::to_owned);
     if let Some(ended) = ended_backup(pass) {
         record_finished_backup(&mut status, ended);
     }
-    record_failed_verification(pass, &mut status);
+    if let Some(newest) = newest_backup(s, &status).map(str::to_owned) {
+        record_verification(pass, &mut status, &newest);
+        let is_doubted = previous_backup.is_none() || status.failed_verification.is_some();
+        schedule_verification(s, &mut status, is_doubted && previous_backup != Some(newest));
+    }
     status.refill_from = new_refill_source(s, &status).or(refill_from);
     let next = recorded_backup(&status).and_then(|last| next_planned_backup(&s.desired, &last));
     status.next_at = next.map(|(at, _)| api_time(at));
@@ -147,5 +152,8 @@ pub(super) fn recorded_backup(status: &BackupStatus) -> Option<BackupRecord> {
         run: recorded_run(status.last_run.as_ref()?),
         held: status.held.iter().map(|held| held.name.clone()).collect(),
         newest: status.recent.first().map(|newest| newest.name.clone()),
+        is_damaged: status.is_newest_damaged(),
+        last_good: status.verification.kept.clone(),
+        verify_at: status.verification.next_at.as_ref().map(moment_of),
     })
 }

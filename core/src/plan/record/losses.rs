@@ -29,7 +29,7 @@ const DUPLICATE_WINDOW: Duration = Duration::from_secs(5);
 /// A loss that this pass reports.
 pub(crate) struct Loss {
     pub(crate) reason: StatusReason,
-    slots: Slots,
+    pub(super) slots: Slots,
     pub(crate) message: String,
     /// The Pod that now serves the slots, if there is exactly one.
     pub(crate) pod: Option<PodName>,

@@ -7,6 +7,7 @@ pub(crate) mod backup;
 pub(crate) mod balance;
 pub(crate) mod copies;
 mod hand_over;
+mod history;
 mod import;
 mod in_sync;
 mod journal;
@@ -72,7 +73,8 @@ pub fn next_record(
         None => (last.last_working_spec.clone(), last.earlier_specs.clone()),
     };
     let known_faults = fault_warnings(v).into_iter().map(|fault| fault.id).collect();
-    let status = ValkeyClusterStatus {
+    let oldest_version = v.responding().map(|(_, node)| node.version).min();
+    let mut status = ValkeyClusterStatus {
         formed: last.formed
             || s.recorded.formation_started
             || pass.succeeded().any(|step| step.kind() == StepKind::MarkFormed),
@@ -81,6 +83,7 @@ pub fn next_record(
         endpoints: external_endpoints(pass),
         shape: purged_layout(pass).or_else(|| purge::layout_to_record(v)).map(|layout| layout.to_string()),
         image: stable_image(s).map(str::to_owned),
+        version: oldest_version.map(|version| version.to_string()).or_else(|| last.version.clone()),
         topology: topology::cluster_topology(pass),
         nodes: nodes::node_records(v),
         minority_timeout_ms: Some(minority_timeout::minority_timeout_ms(v)),
@@ -102,6 +105,7 @@ pub fn next_record(
         earlier_specs,
         ..ValkeyClusterStatus::default()
     };
+    status.history = history::history(pass, &status, &losses);
     Record { status, losses }
 }
 

@@ -5,7 +5,8 @@ use crate::api::convert::{api_time, moment_of};
 use crate::api::transfer_status::TransferRun;
 use crate::model::quantity::format_count;
 use crate::model::transfer::{
-    LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Work,
+    LastRun, Task, TransferKind, TransferPhase, TransferProgress, TransferResult, TransferState, Verified,
+    Work,
 };
 use crate::model::{ApiStep, FailureKind, Outcome, Snapshot, Step};
 use crate::plan::analysis::transfers::is_result_recorded;
@@ -72,7 +73,7 @@ fn refusal_hint(cause: FailureKind, kind: TransferKind) -> &'static str {
 }
 
 fn has_failed(result: &TransferResult) -> bool {
-    matches!(result, TransferResult::Failed(_))
+    matches!(result, TransferResult::Failed(_) | TransferResult::Verified(Verified { damage: Some(_), .. }))
 }
 
 /// Reads a run back from the status.

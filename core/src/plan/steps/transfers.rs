@@ -10,7 +10,7 @@ use crate::model::transfer::{
 use crate::model::{
     ApiStep, Fingerprint, NodeId, Proposal, Reason, Shard, Slots, Snapshot, Worker, WorkerName,
 };
-use crate::plan::analysis::backups::{BackupCause, next_backup};
+use crate::plan::analysis::backups::{BackupCause, current_backup_record, next_backup};
 use crate::plan::analysis::closed_layout::ClosedLayout;
 use crate::plan::analysis::closed_shards::initial_load;
 use crate::plan::analysis::journal::{journal_settings, storage_and_keys_fingerprint};
@@ -108,14 +108,19 @@ fn workers_to_avoid(v: &ClusterView<'_>) -> BTreeSet<WorkerName> {
     suspects.filter(|name| trouble(name) > least).cloned().collect()
 }
 
-/// Returns the backup named in `status.backup.refillFrom` if the restore reads a different storage than the one
-/// recorded there. The Pod must find this backup in the storage that it reads. Without that check, it might load
-/// an outdated backup of this cluster from there.
+/// Returns the backup that the Pod must find in the storage.
+///
+/// For a restore, that is the one in `status.backup.refillFrom` if it reads a different storage than the one recorded
+/// there. Without that check, it might load an outdated backup of this cluster. For a verification, it is the newest.
 fn required_backup(s: &Snapshot, work: &Work) -> Option<String> {
-    let (Work::Restore { storage, .. }, Some(refill_source)) = (work, &s.recorded.refill_from) else {
-        return None;
-    };
-    (refill_source.storage != *storage).then(|| refill_source.backup.clone())
+    match work {
+        Work::Restore { storage, .. } => {
+            let refill_source = s.recorded.refill_from.as_ref()?;
+            (refill_source.storage != *storage).then(|| refill_source.backup.clone())
+        }
+        Work::Verify { name, .. } => current_backup_record(s)?.newest.clone().filter(|newest| newest == name),
+        _ => None,
+    }
 }
 
 fn owns_any_slot(v: &ClusterView<'_>, shard: Shard, slots: &Slots) -> bool {

@@ -3,14 +3,18 @@
 //!
 //! A backup waits until all slots are served and none are migrating. Migrations take priority, so a running
 //! backup is stopped when slots move. The exception is the retry of a stalled migration, which waits for the
-//! backup. A backup also yields to full syncs. Verification does not touch the nodes.
+//! backup. A backup also yields to full syncs. Verification does not touch the nodes, and yields to a
+//! backup that anything is waiting for. Only a scheduled backup waits for it.
 
 use crate::model::transfer::{BackupSettings, LATEST, TransferKind, TransferPod, Work, fingerprint_of};
 use crate::model::{Fingerprint, Plan, Proposal, Reason, Slots};
-use crate::plan::analysis::backups::{BackupCause, next_backup, verified_storage};
+use crate::plan::analysis::backups::{
+    BackupCause, current_backup_record, is_backup_awaited, is_open_verification_request, next_backup,
+    verified_storage,
+};
 use crate::plan::analysis::copy_comparison::suspected_shards;
 use crate::plan::analysis::in_sync::is_missing_writes;
-use crate::plan::analysis::journal::is_journal_starting;
+use crate::plan::analysis::journal::{is_journal_starting, journal_report};
 use crate::plan::analysis::members;
 use crate::plan::analysis::memory_loans::{backup_sources, has_backup_lost_a_loan};
 use crate::plan::analysis::rewind::blocks_backups;
@@ -28,7 +32,7 @@ pub(crate) fn make_backups(v: &ClusterView<'_>) -> Plan {
         Some(pod) if pod.is_rewind_check() => None,
         Some(pod) if pod.is_verification() => stop_verification(v, pod),
         Some(pod) => stop_backup(v, pod),
-        None => start_verification(v).or_else(|| start_backup(v)),
+        None => start_awaited_backup(v).or_else(|| start_verification(v)).or_else(|| start_backup(v)),
     };
     let starts_backup = step.as_ref().is_some_and(|proposal| proposal.step.starts_backup());
     let loans = if starts_backup { borrow_steps(v) } else { Vec::new() };
@@ -49,6 +53,10 @@ fn borrow_steps(v: &ClusterView<'_>) -> Vec<Proposal> {
     backup_sources(v).filter_map(|source| borrow_step(v, source, Reason::Transfer)).collect()
 }
 
+fn start_awaited_backup(v: &ClusterView<'_>) -> Option<Proposal> {
+    start_backup(v).filter(|_| is_backup_awaited(v.snapshot))
+}
+
 fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
     let (settings, (due, cause)) = (s.desired.backup.as_ref()?, next_backup(s)?);
@@ -58,6 +66,7 @@ fn start_backup(v: &ClusterView<'_>) -> Option<Proposal> {
         return None;
     }
     let BackupSettings { storage, mut keep, consistency, .. } = settings.clone();
+    keep.last_good = current_backup_record(s).and_then(|last| last.last_good.clone());
     // After a rewind, exempt the restored backup from retention. A refill needs it until the new backup is recorded.
     if s.rewind_without_backup().is_some() {
         keep.pinned.extend(s.recorded.origin.source.clone());
@@ -103,25 +112,47 @@ fn settings_fingerprint(settings: &BackupSettings) -> Fingerprint {
 
 fn start_verification(v: &ClusterView<'_>) -> Option<Proposal> {
     let s = v.snapshot;
-    let (request, (storage, pod)) = (s.requests.verification.as_ref()?, verified_storage(&s.desired)?);
-    let is_handled = s.recorded.verification.as_ref().is_some_and(|last| last.request == *request);
-    if is_handled || blocks_backups(s) || members::recently_lacked_capacity(v) {
+    let (storage, pod) = verified_storage(&s.desired)?;
+    if blocks_backups(s) || members::recently_lacked_capacity(v) {
         return None;
     }
-    let name = request.split_whitespace().next().unwrap_or(LATEST).to_owned();
-    let (work, note) = (Work::Verify { storage: storage.clone(), name }, "requested by annotation");
+    let request =
+        s.requests.verification.as_ref().filter(|request| is_open_verification_request(s, Some(request)));
+    let (name, note) = match request {
+        Some(request) => (request.split_whitespace().next().unwrap_or(LATEST), "requested by annotation"),
+        None => (backup_due_for_verification(v)?, "it is due"),
+    };
+    let work = Work::Verify { storage: storage.clone(), name: name.to_owned() };
     start_step(v, work, Slots::none(), fingerprint_of(&(storage, pod)), note)
+}
+
+/// Returns the newest backup if an automatic verification should start. That waits until the cluster and its journal
+/// are steady, so that writes on their way to the storage are not mistaken for damage.
+fn backup_due_for_verification<'a>(v: &ClusterView<'a>) -> Option<&'a str> {
+    let s = v.snapshot;
+    let last = current_backup_record(s)?;
+    let is_due = s.desired.backup.as_ref()?.verifies && last.verify_at? <= s.now;
+    let is_journal_steady =
+        !s.desired.has_journal() || journal_report(s).is_some_and(|report| report.is_whole);
+    let is_steady = is_journal_steady && v.owned_slots().is_all() && backup_blocker(v).is_none();
+    last.newest.as_deref().filter(|_| is_due && is_steady)
 }
 
 fn stop_verification(v: &ClusterView<'_>, pod: &TransferPod) -> Option<Proposal> {
     let s = v.snapshot;
+    let is_requested =
+        pod.task.as_ref().is_some_and(|task| is_open_verification_request(s, task.order.request.as_ref()));
     let cancel_reason = match verified_storage(&s.desired) {
         _ if pod.result().is_some() => None,
-        _ if blocks_backups(s) => Some(REWIND_REASON),
-        Some(settings) if !has_different_settings(pod, &fingerprint_of(&settings)) => {
-            members::recently_lacked_capacity(v).then_some(CAPACITY_REASON)
+        None => Some("the storage has changed"),
+        Some(settings) if has_different_settings(pod, &fingerprint_of(&settings)) => {
+            Some("the storage has changed")
         }
-        _ => Some("the storage has changed"),
+        _ if blocks_backups(s) => Some(REWIND_REASON),
+        _ if start_awaited_backup(v).is_some() => Some("a backup is needed"),
+        _ if is_requested => members::recently_lacked_capacity(v).then_some(CAPACITY_REASON),
+        _ if !s.desired.backup.as_ref().is_some_and(|backup| backup.verifies) => Some("it was turned off"),
+        _ => backup_blocker(v),
     };
     stop_step(v, TransferKind::Backup, s.recorded.verification.as_ref().map(|last| &last.run), cancel_reason)
 }

@@ -7,6 +7,9 @@
 use super::detail::Detail;
 use super::exposition::{Family, FamilyType, Help};
 
+/// The field that the operator adds to a node's `INFO` reply, with the latency that it has measured.
+pub const SLOWEST_REPLY: &str = "slowest_reply_seconds";
+
 /// Maps an `INFO` field to a metric family.
 pub(super) struct Field {
     /// Name of the field.
@@ -35,7 +38,7 @@ const fn counter_field(name: &'static str, family: &'static str, help: &'static 
 }
 
 /// The metrics that dashboards and alerts need.
-const BASIC_METRICS: [Field; 30] = [
+const BASIC_METRICS: [Field; 32] = [
     gauge_field("uptime_in_seconds", "redis_uptime_in_seconds", "Seconds since the process started."),
     gauge_field("connected_clients", "redis_connected_clients", "Client connections, excluding replicas."),
     gauge_field("blocked_clients", "redis_blocked_clients", "Clients waiting on a blocking command."),
@@ -57,6 +60,16 @@ const BASIC_METRICS: [Field; 30] = [
         "Connections refused because of maxclients.",
     ),
     counter_field("total_commands_processed", "redis_commands_processed_total", "Commands processed."),
+    counter_field(
+        "eventloop_duration_cmd_sum",
+        "redis_eventloop_duration_cmd_sum_usec_total",
+        "Time spent executing commands, in microseconds.",
+    ),
+    gauge_field(
+        SLOWEST_REPLY,
+        "valkey_slowest_reply_seconds",
+        "Latency: the longest wait for a reply to the operator's health checks in the last 30 to 60 s.",
+    ),
     counter_field("total_net_input_bytes", "redis_net_input_bytes_total", "Bytes received from clients."),
     counter_field("total_net_output_bytes", "redis_net_output_bytes_total", "Bytes sent to clients."),
     counter_field("keyspace_hits", "redis_keyspace_hits_total", "Successful key lookups."),
@@ -262,7 +275,7 @@ const GAUGES: [(&str, &str); 162] = [
 ];
 
 /// All other counters, as `(field, metric name)`.
-const COUNTERS: [(&str, &str); 34] = [
+const COUNTERS: [(&str, &str); 33] = [
     ("total_net_repl_input_bytes", "redis_net_repl_input_bytes_total"),
     ("total_net_repl_output_bytes", "redis_net_repl_output_bytes_total"),
     ("expired_fields", "redis_expired_fields_total"),
@@ -273,7 +286,6 @@ const COUNTERS: [(&str, &str); 34] = [
     ("total_eviction_exceeded_time", "redis_eviction_exceeded_time_ms_total"),
     ("eventloop_cycles", "redis_eventloop_cycles_total"),
     ("eventloop_duration_sum", "redis_eventloop_duration_sum_usec_total"),
-    ("eventloop_duration_cmd_sum", "redis_eventloop_duration_cmd_sum_usec_total"),
     ("used_cpu_sys", "redis_cpu_sys_seconds_total"),
     ("used_cpu_user", "redis_cpu_user_seconds_total"),
     ("used_cpu_sys_children", "redis_cpu_sys_children_seconds_total"),

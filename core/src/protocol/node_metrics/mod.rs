@@ -12,6 +12,7 @@ mod labelled;
 use super::info::Info;
 pub use detail::Detail;
 use exposition::{Exposition, Family, FamilyType, Help, with_labels};
+pub use families::SLOWEST_REPLY;
 use families::{Field, field_families};
 
 /// Labels that identify a node.

@@ -6,7 +6,7 @@
 //! match what the primaries report.
 //!
 //! Alerts are sped up but Pod startup is not, so scraping starts only after the clusters have formed,
-//! and each fault lasts until its alert has fired. Planned changes are covered by `tests/alerts`.
+//! and each fault lasts until its alert has fired. Planned changes are covered by `incidents`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -70,9 +70,9 @@ const NO_CLUSTER: &str = "";
 /// The alerts that must fire in this scenario, each with its cluster.
 const EXPECTED_ALERTS: [(&str, &str); 6] = [
     ("ValkeyPodPending", PENDING_CLUSTER),
-    ("ValkeyShardDown", PENDING_CLUSTER),
+    ("ValkeyWritesFailing", PENDING_CLUSTER),
     ("ValkeyShardDataLost", PENDING_CLUSTER),
-    ("ValkeyMemoryFull", FULL_CLUSTER),
+    ("ValkeyWritesFailing", FULL_CLUSTER),
     ("ValkeyCertificateExpiresNow", EXPIRING_CLUSTER),
     ("ValkeyOperatorNoLeader", NO_CLUSTER),
 ];
@@ -119,7 +119,7 @@ async fn run(context: &TestContext) -> Result<()> {
 }
 
 /// Waits until clusters from earlier scenarios are gone, because their metrics still show faults.
-async fn wait_for_earlier_cleanup(context: &TestContext) -> Result<()> {
+pub(super) async fn wait_for_earlier_cleanup(context: &TestContext) -> Result<()> {
     let terminating = ListParams::default().fields("status.phase=Terminating");
     eventually("earlier clusters to be deleted", LIMIT, async || {
         for namespace in Api::<Namespace>::all(context.client.clone()).list(&terminating).await? {
@@ -184,7 +184,7 @@ async fn check_unschedulable_pod(
     wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyPodPending"]).await?;
     let primary = cluster.primary_of(0).await?;
     kill_server(context, cluster, &primary).await?;
-    wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyShardDown"]).await?;
+    wait_for_alerts(prometheus, PENDING_CLUSTER, &["ValkeyWritesFailing"]).await?;
     label_workers(context, &format!("{WORKER_LABEL}=yes")).await?;
     // `ValkeyShardDataLost` resolves on its own, possibly before the shard is back. So look for it among all
     // alerts that have fired, not only those that are firing now.
@@ -204,7 +204,7 @@ async fn check_full_memory(context: &TestContext, prometheus: &Prometheus, clust
         write_keys(context, cluster, 120_000, 1000).await.err().context("120 MB should not fit in 96 MB")?;
     ensure!(format!("{error:#}").contains("OOM"), "{error:#}");
     read_hits_and_misses(cluster).await?;
-    wait_for_alerts(prometheus, FULL_CLUSTER, &["ValkeyMemoryFull"]).await?;
+    wait_for_alerts(prometheus, FULL_CLUSTER, &["ValkeyWritesFailing"]).await?;
     read_hits_and_misses(cluster).await?;
     cluster.change(spec_with_maxmemory("128mb")).await?;
     wait_for_alerts(prometheus, FULL_CLUSTER, &[]).await

@@ -3,6 +3,7 @@
 pub(crate) mod alerts;
 pub(crate) mod default_deny;
 pub(crate) mod exporter;
+pub(crate) mod incidents;
 pub(crate) mod invalid_spec;
 pub(crate) mod live_settings;
 pub(crate) mod manual;

@@ -30,7 +30,9 @@ async fn run(context: &TestContext) -> Result<()> {
     let namespace = context.namespace().await?;
     let bucket = BackupStorage::bucket(context, &namespace).await?;
     let plugin = Plugin::new(context, context.require_sandbox("runs the plugin")?, &namespace).await?;
-    let spec = json!({ "shards": 1, "replicas": 0, "backup": { "storage": bucket.spec, "keep": { "last": 1 } },
+    // Without verification, only the loss makes retention keep a second backup.
+    let spec = json!({ "shards": 1, "replicas": 0, "backup": { "storage": bucket.spec, "keep": { "last": 1 },
+        "verify": false },
         "restore": { "backup": { "name": "latest", "ifMissing": "StartEmpty" } } });
     let cluster = create_filled_cluster(context, &namespace, spec.clone()).await?;
     expect_output(&plugin, &["status", "demo"], "s3://backups/demo has no backup")?;

@@ -39,7 +39,7 @@ async fn run(context: &TestContext) -> Result<()> {
     // Enough data for a backup to take several seconds.
     BulkData::of(Values::Strings(20_000)).fill(&cluster, FillLevel::Bytes(300_000_000)).await?;
     let before = Contents::of(&cluster).await?;
-    let backup = json!({ "storage": bucket.spec, "keep": { "last": 2 } });
+    let backup = json!({ "storage": bucket.spec, "keep": { "last": 2 }, "verify": false });
     cluster.change(json!({ "shards": 3, "replicas": 1, "backup": backup })).await?;
     back_up(&cluster).await?;
     check_interruptions(context, &cluster).await?;

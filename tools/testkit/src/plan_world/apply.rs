@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use valkey_cluster_core::model::addresses::endpoint::Endpoint;
+use valkey_cluster_core::model::crash::CrashLog;
 use valkey_cluster_core::model::deletion_policy::PolicyProblem;
 use valkey_cluster_core::model::failover_settings::FailoverMode;
 use valkey_cluster_core::model::pod::RoleLabel;
@@ -281,6 +282,7 @@ fn apply_pod(s: &mut Snapshot, name: &PodName, word: &str) -> ParseResult {
         "failures" => pod.failures = parse(value)?,
         // killed: the server's exit code is 137 (SIGKILL)
         "killed" => pod.killed = true,
+        "reading-log" => pod.crash_log = CrashLog::Reading,
         "bare" => pod.has_certificates = false,
         "nameless" => pod.has_host_name = false,
         "unnamed" => pod.hostname_is_pod_name = false,

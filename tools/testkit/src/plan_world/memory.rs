@@ -116,10 +116,11 @@ fn parse_member_id(text: &str) -> Result<NodeId, String> {
 }
 
 /// Parses the state of a fork guard, which keeps a fork within the memory limit. A running guard `allows` a
-/// full sync, `slows` writers, or `borrows` (its fork counts on a loan). A failed one has `lost` the forking node, or found the sync too `slow`.
+/// full sync, `slows` or `stalls` writers, or `borrows` (its fork counts on a loan). A failed one has `lost` the forking
+/// node, or found the sync too `slow`.
 fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
     let failure = match state {
-        "allows" | "slows" | "borrows" => None,
+        "allows" | "slows" | "stalls" | "borrows" => None,
         "lost" => Some(GuardFailure::SourceLost),
         "slow" => Some(GuardFailure::TooSlow),
         _ => return Err(format!("unknown fork guard state {state:?}")),
@@ -129,7 +130,8 @@ fn parse_guard_state(shard: Shard, state: &str) -> Result<GuardState, String> {
         is_running: failure.is_none(),
         allows_sync: state == "allows",
         fork_limit: (state == "borrows").then_some(1724 << 20),
-        slows_writers: state == "slows",
+        slows_writers: matches!(state, "slows" | "stalls"),
+        stalls_writers: state == "stalls",
         failure,
     })
 }

@@ -155,6 +155,7 @@ fn apply_backup(s: &mut Snapshot, words: &[&str]) -> ParseResult {
         storage: storage("backups"),
         schedule: None,
         keep: Retention::new(7, 0),
+        verifies: false,
         consistency: Consistency::Shard,
         refills: false,
         journal_interval_ms: None,
@@ -162,6 +163,7 @@ fn apply_backup(s: &mut Snapshot, words: &[&str]) -> ParseResult {
     });
     for word in words {
         match split_pair(word) {
+            ("verifies", "") => settings.verifies = true,
             ("refill", "") => settings.refills = true,
             ("continuous", "") => (settings.refills, settings.journal_interval_ms) = (true, Some(1000)),
             ("schedule", text) => settings.schedule = Some(text.to_owned()),

@@ -81,10 +81,30 @@ const LOAD: &[Panel] = &[
         )],
     },
     Panel {
+        title: "Latency",
+        description: "The longest wait for a reply to the operator's health checks, which queue behind slow commands",
+        view: View::Lines,
+        columns: 8,
+        unit: "s",
+        queries: &[("max by (valkey_pod) (valkey_slowest_reply_seconds{@})", POD_LEGEND)],
+    },
+    Panel {
+        title: "Command duration",
+        description: "Average execution time of a command",
+        view: View::Lines,
+        columns: 8,
+        unit: "µs",
+        queries: &[(
+            "sum by (valkey_pod) (rate(redis_eventloop_duration_cmd_sum_usec_total{@}[$__rate_interval])) \
+             / sum by (valkey_pod) (rate(redis_commands_processed_total{@}[$__rate_interval]))",
+            POD_LEGEND,
+        )],
+    },
+    Panel {
         title: "Hit rate",
         description: "Percentage of reads that found their key",
         view: View::Lines,
-        columns: 8,
+        columns: 12,
         unit: "percentunit",
         queries: &[(
             "sum by (shard) (rate(redis_keyspace_hits_total{@}[$__rate_interval])) / sum by (shard) \
@@ -97,7 +117,7 @@ const LOAD: &[Panel] = &[
         title: "Clients",
         description: "Client connections",
         view: View::Lines,
-        columns: 8,
+        columns: 12,
         unit: "short",
         queries: &[("max by (valkey_pod) (redis_connected_clients{@})", POD_LEGEND)],
     },

@@ -55,7 +55,7 @@ impl Catalog {
                 *count += 1;
                 (is_within_count && *count <= keep_count) || is_recent || covers_days
             };
-            if !is_needed && !is_held(backup) && !keep.pinned.contains(&backup.name) {
+            if !is_needed && !is_held(backup) && !keep.spares(&backup.name) {
                 expired.push(backup.name.clone());
             }
         }

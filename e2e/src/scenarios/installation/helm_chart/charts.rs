@@ -24,10 +24,10 @@ const REJECTED_OPTIONS: [[&str; 3]; 8] = [
         "--set=monitoring.alerts.ValkeyShardGone.enabled=false",
         "'ValkeyShardGone' not allowed",
     ],
-    [OPERATOR_CHART, "--set=monitoring.alerts.ValkeyShardDown.for=soon", "does not match pattern"],
+    [OPERATOR_CHART, "--set=monitoring.alerts.ValkeyWritesFailing.for=soon", "does not match pattern"],
     [
         OPERATOR_CHART,
-        "--set=monitoring.rules=true,monitoring.alerts.ValkeyShardDown.threshold=1",
+        "--set=monitoring.rules=true,monitoring.alerts.ValkeyWritesFailing.threshold=1",
         "has no threshold",
     ],
     // Argo CD passes this option when the valkey-io operator is installed.

@@ -4,8 +4,10 @@
 //! limit. When the status says Ready, the cluster must match the spec. This is checked at observation time,
 //! because the operator cannot know about changes between observations.
 
+use valkey_cluster_operator::api::history_status::HistoryKind;
 use valkey_cluster_operator::api::rewind_status::RewindState;
 use valkey_cluster_operator::api::{State, StatusReason, ValkeyClusterStatus};
+use valkey_cluster_operator::model::event::EventNote;
 use valkey_cluster_operator::model::spec_source::ProvenTemplate;
 use valkey_cluster_operator::model::{BlockReason, Blocked, Snapshot, SpecSource};
 use valkey_cluster_operator::plan::record::{FinishedPass, can_write_status, next_record, recorded_state};
@@ -94,6 +96,7 @@ impl World {
             .or_else(|| problem_list_mismatch(&status))
             .or_else(|| self.falsely_lost_shard(&status, &gauges, has_current_snapshot))
             .or_else(|| Self::unreported_loss(pass, &events))
+            .or_else(|| missing_history(&status, &events))
         {
             self.checks.record_violation(self.now, why);
         }
@@ -293,4 +296,26 @@ fn is_transient(code: BlockReason) -> bool {
             | BlockReason::MigrationFailed
             | BlockReason::BackingOff
     )
+}
+
+/// Returns an error if the history lacks the last loss, or a failover that this pass has announced.
+fn missing_history(status: &ValkeyClusterStatus, events: &[EventNote]) -> Option<String> {
+    let history = &status.history;
+    if let Some(loss) = &status.last_loss
+        && !history.iter().any(|entry| entry.kind == HistoryKind::Loss && entry.time >= loss.time)
+    {
+        return Some(format!("the history lacks {loss:?}"));
+    }
+    // Each kind keeps at least five entries, so a fuller history may have dropped the failover.
+    let failovers = events.iter().filter(|event| event.reason == "FailoverCompleted");
+    let mut successors = failovers.filter_map(|event| event.pod.as_ref()).filter(|_| history.len() < 5);
+    let is_listed = |pod: &str| history.iter().any(|entry| entry.successor == pod);
+    let serves_slots = |pod: &str| {
+        status
+            .topology
+            .iter()
+            .any(|shard| !shard.slots.is_empty() && shard.primary.as_ref().is_some_and(|p| p.pod == pod))
+    };
+    let (missing, _) = successors.find(|(pod, _)| serves_slots(pod.as_str()) && !is_listed(pod.as_str()))?;
+    Some(format!("the history lacks the failover to {missing}: {history:?}"))
 }

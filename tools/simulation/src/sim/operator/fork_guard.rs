@@ -64,6 +64,7 @@ impl World {
                 allows_sync: false,
                 fork_limit: Some(limits.memory),
                 slows_writers: false,
+                stalls_writers: false,
                 failure,
             },
             guard: ForkGuard::new(Owner::Operator, request, is_marked),
@@ -121,6 +122,7 @@ impl World {
             task.actions = task.guard.next_actions(&self.reading_for(task)).into();
             task.state.fork_limit = task.guard.fork_limit();
             task.state.slows_writers = task.guard.delayed_ms() > 0;
+            task.state.stalls_writers = task.guard.stalls_writers();
             task.state.failure = task.state.failure.filter(|_| !task.guard.has_completed_fork());
         }
         task.acts_at = now;
@@ -234,6 +236,7 @@ impl GuardTask {
             allows_sync: false,
             fork_limit: None,
             slows_writers: false,
+            stalls_writers: false,
             failure,
             ..self.state
         };

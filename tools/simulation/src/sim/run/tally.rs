@@ -62,6 +62,7 @@ pub(crate) fn kind_of(action: &Action) -> Option<&'static str> {
         Action::Purge(true) => "spec: keys are dropped",
         Action::Purge(false) => "spec: keys are kept",
         Action::Transfer(TransferAction::BackUp | TransferAction::BackUpContinuously) => "backup requested",
+        Action::Transfer(TransferAction::Damage) => "backup damaged",
         Action::Transfer(TransferAction::Verify) => "verification requested",
         Action::Transfer(TransferAction::Restore(_) | TransferAction::Recreate) => {
             "cluster created from a backup"

@@ -79,6 +79,8 @@ pub(crate) struct Folder {
     pub catalog: Catalog,
     /// Each backup's data, keyed by name.
     pub data: BTreeMap<String, Backup>,
+    /// The names of the damaged backups.
+    pub damaged: BTreeSet<String>,
     /// The current cluster's journal segments.
     pub segments: Vec<Segment>,
     /// The name and time of every backup that the current cluster has made.

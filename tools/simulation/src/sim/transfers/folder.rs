@@ -1,5 +1,6 @@
 //! Simulates backup storage, using the real code for lineages, retention and backup selection.
 
+use valkey_cluster_operator::api::verification_status::VerificationResult;
 use valkey_cluster_operator::model::ClusterKey;
 use valkey_cluster_operator::model::transfer::catalog::{self, ClockReadings, Lineage};
 use valkey_cluster_operator::model::transfer::{
@@ -79,7 +80,19 @@ impl World {
             ..BackedUp::default()
         };
         self.check_backup_before_loss(&storage);
+        self.check_last_good_backup(&storage);
         result
+    }
+
+    /// Checks that retention keeps the backup that last passed its verification.
+    fn check_last_good_backup(&mut self, storage: &Storage) {
+        let last = self.resource.status.as_ref().and_then(|status| status.last_verification.as_ref());
+        let passed = last.filter(|last| last.result == VerificationResult::Intact).map(|last| &last.backup);
+        let folder = self.transfers.folder(storage);
+        let mut deleted = folder.backup_history.iter().filter(|(name, _)| !folder.data.contains_key(name));
+        if deleted.any(|(name, _)| Some(name) == passed) {
+            self.checks.record_violation(self.now, "the last verified backup was deleted".to_owned());
+        }
     }
 
     /// Checks that retention keeps a backup from before the last loss, if there was one, and the backup
@@ -140,6 +153,8 @@ impl World {
         let mut backups = self.folder_of(task).catalog.newest_first();
         let backup =
             backups.find(|backup| name == LATEST || backup.name == name).ok_or("there is no such backup")?;
-        Ok(Verified { name: backup.name.clone(), keys: backup.keys, ..Verified::default() })
+        let damage =
+            self.folder_of(task).damaged.contains(&backup.name).then(|| "a part was changed".to_owned());
+        Ok(Verified { name: backup.name.clone(), keys: backup.keys, damage, ..Verified::default() })
     }
 }

@@ -12,6 +12,7 @@ mod requests;
 mod rewind;
 mod streams;
 
+use valkey_cluster_operator::api::transfer_status::BackupStatus;
 use valkey_cluster_operator::model::PodUid;
 use valkey_cluster_operator::model::transfer::{
     JournalTurn, Task, TransferKind, TransferPod, TransferProgress, TransferResult, TransferState, Work,
@@ -160,6 +161,14 @@ impl World {
             "the backup was never loaded"
         } else if self.transfers.verification.as_ref().is_some_and(|request| !self.has_verified(request)) {
             "the backup was never verified"
+        } else if self
+            .resource
+            .status
+            .iter()
+            .flat_map(|status| &status.backup)
+            .any(BackupStatus::is_newest_damaged)
+        {
+            "the damaged backup was never replaced"
         } else if self.has_unfinished_rewind() {
             "the rewind has not ended with a backup"
         } else if self.transfers.pods.restore.is_some() {

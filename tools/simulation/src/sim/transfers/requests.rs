@@ -57,6 +57,7 @@ impl World {
                     storage,
                     schedule: None,
                     keep: Retention::new(1, 0),
+                    verifies: true,
                     consistency: Consistency::Shard,
                     refills: true,
                     journal_interval_ms,
@@ -65,6 +66,10 @@ impl World {
                 self.transfers.request = Some(self.now.to_string());
             }
             TransferAction::Verify => self.transfers.verification = Some(format!("{LATEST} {}", self.now)),
+            TransferAction::Damage => {
+                let folder = self.transfers.folder_mut(&storage);
+                folder.damaged.extend(folder.catalog.newest_first().next().map(|newest| newest.name.clone()));
+            }
             TransferAction::Restore(shards) => {
                 let work =
                     Work::Restore { storage, choice: self.user_backup_choice(), may_be_missing: false };

@@ -159,6 +159,7 @@ fn parse_action(text: &str) -> Result<Action, String> {
         ["kill", "transfers"] => Action::Transfer(TransferAction::Kill),
         ["back", "up"] => Action::Transfer(TransferAction::BackUp),
         ["back", "up", "continuously"] => Action::Transfer(TransferAction::BackUpContinuously),
+        ["damage", "backup"] => Action::Transfer(TransferAction::Damage),
         ["verify", "backup"] => Action::Transfer(TransferAction::Verify),
         ["load", "files", "into", _] => Action::Transfer(TransferAction::LoadFiles(u16_at(3)?)),
         ["import", "into", _] => Action::Transfer(TransferAction::Import(u16_at(2)?)),

@@ -11,6 +11,8 @@ pub enum TransferAction {
     BackUpContinuously,
     /// Requests the verification of the newest backup.
     Verify,
+    /// Damages the newest backup in the storage.
+    Damage,
     /// Deletes the cluster and recreates it from the newest backup, with this many shards.
     Restore(u16),
     /// Deletes the cluster and creates it again without `spec.restore`. It must have a continuous backup.
@@ -53,6 +55,7 @@ impl fmt::Display for TransferAction {
             Self::BackUp => write!(f, "back up"),
             Self::BackUpContinuously => write!(f, "back up continuously"),
             Self::Verify => write!(f, "verify backup"),
+            Self::Damage => write!(f, "damage backup"),
             Self::Recreate => write!(f, "recreate"),
             Self::Restore(shards) => write!(f, "restore into {shards}"),
             Self::LoadFiles(shards) => write!(f, "load files into {shards}"),
