@@ -99,11 +99,12 @@ pub async fn sample_member(nodes: &Nodes, member: &Pod, keeps_setting: bool) -> 
             None => switch = ["yes", "no"].map(|value| Some(format!("config set {SLOT_STATISTICS} {value}"))),
         }
     }
-    // The two `INFO` are innermost, so that they do not count the other readings.
-    let ([on, off], owned) = (switch, str::to_owned);
-    let before: Vec<String> = on.into_iter().chain(readings.clone()).chain([owned(INFO)]).collect();
+    // Each reply may wait behind a slow command. With the same order in both rounds, all readings span the same time.
+    readings.push(INFO.to_owned());
+    let [on, off] = switch;
+    let before: Vec<String> = on.into_iter().chain(readings.clone()).collect();
     let after: Vec<String> =
-        [owned(INFO)].into_iter().chain(readings).chain(off).chain([SLOW_LOG, ACL_LOG].map(owned)).collect();
+        readings.into_iter().chain(off).chain([SLOW_LOG, ACL_LOG].map(str::to_owned)).collect();
     let nodes = nodes.with_command_timeout(SAMPLE_TIMEOUT);
     let replies = nodes.query_twice(&pod, [&before, &after], SAMPLE_INTERVAL).await?;
     let reply = |round: usize, command: &str| {

@@ -32,12 +32,15 @@ pub struct CommandLoad {
     pub busiest: (u64, String),
 }
 
+/// The commands that the sample itself spends its time in.
+const SAMPLING_COMMANDS: [&str; 2] = ["cluster|slot-stats", "client|list"];
+
 /// Returns the commands that take the most time.
 pub fn busiest_commands(samples: &[Activity]) -> Vec<CommandLoad> {
     let mut loads: BTreeMap<(&str, bool), (CommandLoad, u64, u64)> = BTreeMap::new();
     for sample in samples {
         let [before, after] = &sample.info;
-        for name in after.commands() {
+        for name in after.commands().filter(|name| !SAMPLING_COMMANDS.contains(name)) {
             let growth = |counter| {
                 after.command_count(name, counter).saturating_sub(before.command_count(name, counter))
             };

@@ -66,7 +66,7 @@ fn member_row(sample: &Activity, lags: &BTreeMap<IpAddr, u64>) -> Vec<Cell> {
     let rate = |read: fn(&Info) -> u64| sample.per_second(read(now).saturating_sub(read(before)));
     let (used, maxmemory) = (now.count("used_memory"), now.count("maxmemory"));
     let is_nearly_full = maxmemory > 0 && used * 100 >= maxmemory * MEMORY_WARNING_PERCENT;
-    let no_lag = if sample.is_primary() { "-" } else { "no link" };
+    let no_lag = if now.get("master_link_status") == Some("down") { "no link" } else { "-" };
     vec![
         sample.shard.to_string().into(),
         sample.pod.as_str().into(),

@@ -74,7 +74,9 @@ fn crashed_thread(section: &str) -> impl Iterator<Item = &str> {
 
 /// Turns `/usr/bin/valkey-server *:6379 [cluster](call+0x1b9)[0x5646]` into `valkey-server(call+0x1b9)`.
 fn shorten_frame(line: &str) -> String {
-    let Some((binary, symbol)) = line.rsplit_once(")[").and_then(|(frame, _)| frame.rsplit_once('(')) else {
+    // Some versions of glibc print a space before the address.
+    let frame = line.rsplit_once("[0x").and_then(|(frame, _)| frame.trim_end().strip_suffix(')'));
+    let Some((binary, symbol)) = frame.and_then(|frame| frame.rsplit_once('(')) else {
         return printable(line);
     };
     let name = binary.split(' ').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
@@ -97,7 +99,7 @@ mod tests {
         format!(
             "{PREFIX} before\n\n{START}: Cut & paste starting from here ===\n{}\n{STACK_TRACE}\nEIP:\n\
              valkey-server *:6379 [cluster](auth+0x77)[0x56]\n\n12 bio_aof\n/lib/libc.so.6(+0x85f16)[0x7f]\n\n\
-             1 valkey-server *\n/lib/libc.so.6(+0x3c050)[0x7f]\nvalkey-server *:6379 [cluster](auth+0x77)[0x56]\n\n\
+             1 valkey-server *\n/lib/libc.so.6(+0x3c050) [0x7f]\nvalkey-server *:6379 [cluster](auth+0x77)[0x56]\n\n\
              2/2 expected stacktraces.\n\n------ STACK TRACE DONE ------\n\n------ CURRENT CLIENT INFO ------\n\
              id=3 name=hunter2\nargc: 2\nargv[0]: \"auth\"\nargv[1]: \"hunter2\"\n{PREFIX} key 'hunter2' found in DB\n\n\
              {END}\n\n  Some other issues could be detected by valkey-server --check-system{PREFIX} after\n",

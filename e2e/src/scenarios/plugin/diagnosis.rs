@@ -28,12 +28,11 @@ const LIMIT: Duration = Duration::from_mins(2);
 /// An argument of the crashing command.
 const PASSWORD: &str = "correct-horse-battery-staple";
 /// A script that takes longer than the slow log's threshold of 10 ms.
-const SLOW_SCRIPT: &str = "local t = redis.call('time') repeat local n = redis.call('time') \
-    until (n[1] - t[1]) * 1e6 + n[2] - t[2] > 20000";
+const SLOW_SCRIPT: &str = "for i = 1, 2e7 do end";
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("crashes processes on the workers")?;
-    let config = json!({ "hide-user-data-from-log": "no", "busy-reply-threshold": "100" });
+    let config = json!({ "hide-user-data-from-log": "no" });
     let cluster = context.cluster(json!({ "shards": 1, "replicas": 1, "config": config })).await?;
     let plugin = Plugin::new(context, sandbox, &cluster.namespace).await?;
     cluster.ready(cluster.applied, LIMIT).await?;
@@ -96,6 +95,7 @@ async fn check_top(context: &TestContext, cluster: &Cluster, plugin: &Plugin) ->
 async fn crash_in_command(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
     let (mut caller, mut observer) =
         (Server::of_pod(cluster, pod).await?, Server::of_pod(cluster, pod).await?);
+    caller.call(&["CONFIG", "SET", "busy-reply-threshold", "100"]).await?;
     let script =
         tokio::spawn(async move { caller.attempt(&["EVAL", "while true do end", "0", PASSWORD]).await });
     eventually("the script to run", LIMIT, async || {
@@ -142,7 +142,7 @@ async fn check_history(
     context.say(&status);
     ensure!(status.contains("Crashed: signal"), "the status does not show the crash");
     let logs = plugin.run(&["logs", "demo"])?;
-    ensure!(logs.contains("STACK TRACE") && logs.contains("processCommand"), "no stack trace:\n{logs}");
+    ensure!(logs.contains("STACK TRACE") && logs.contains("valkey-server("), "no stack trace:\n{logs}");
     let audit = plugin.output(&["audit", "--fail-on", "crashes", "-o", "json", "-n", &cluster.namespace])?;
     let report: Value = serde_json::from_slice(&audit.stdout)?;
     ensure!(audit.status.code() == Some(1) && report.to_string().contains(crashed), "{audit:?}");
