@@ -1,34 +1,37 @@
 groups:
 - name: valkey-clusters
   rules:
-  - alert: ValkeyShardDown
+  - alert: ValkeyWritesFailing
     annotations:
       description: >-
-        Their keys cannot be read or written. Check the ValkeyCluster status for the
-        affected shards and the reason.
-      runbook_url: docs/runbooks/ValkeyShardDown.md
-      summary: "{{ $value }} shards in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} have no primary"
+        The shard has been rejecting or stalling writes for a minute. Run kubectl
+        valkey status for the details and the fix.
+      runbook_url: docs/runbooks/ValkeyWritesFailing.md
+      summary: "Writes to {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are failing{{ with $labels.shard }} in shard {{ . }}{{ end }}: {{ $labels.reason }}"
     expr: >-
-      max by (valkey_namespace, valkey_cluster)
-      (valkey_operator_shards{state="lost"}) > 0
+      max by (valkey_namespace, valkey_cluster, shard, reason)
+      (valkey_operator_writes_failing) or on (valkey_namespace, valkey_cluster) label_replace(max by
+      (valkey_namespace, valkey_cluster) (valkey_operator_fences_tripped) > 0, "reason",
+      "FenceTripped", "", "")
     for: 1m
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
       severity: critical
-  - alert: ValkeyFenceTripped
+  - alert: ValkeyRepeatedFailures
     annotations:
       description: >-
-        They reject writes without their replicas. Check the replicas' network, and the
-        operator's access to the API server.
-      runbook_url: docs/runbooks/ValkeyFenceTripped.md
-      summary: "{{ $value }} primaries in {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are fenced"
-    expr: max by (valkey_namespace, valkey_cluster) (valkey_operator_fences_tripped) > 0
-    for: 1m
+        Each was repaired, but may have lost the latest writes. Run kubectl valkey
+        status for their causes and workers, and kubectl valkey logs for stack traces.
+      runbook_url: docs/runbooks/ValkeyRepeatedFailures.md
+      summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has had {{ $value }} crashes or unplanned failovers in the last hour"
+    expr: >-
+      max by (valkey_namespace, valkey_cluster) (valkey_operator_recent_failures) >=
+      ${ValkeyRepeatedFailures}
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
-      severity: critical
+      severity: warning
   - alert: ValkeyShardDataLost
     annotations:
       description: >-
@@ -122,7 +125,7 @@ groups:
       (increase(valkey_operator_migrated_slots_total[15m])) > 0 unless max by (valkey_namespace,
       valkey_cluster) (changes(valkey_operator_members{state="ready"}[15m])) > 0 unless max by
       (valkey_namespace, valkey_cluster) (ALERTS{alertstate="firing",
-      alertname=~"ValkeyShardDown|ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyMemoryFull|ValkeyReplicaLagging|ValkeyCertificateRefused"})
+      alertname=~"ValkeyWritesFailing|ValkeyPodPending|ValkeyReplicasMissing|ValkeyChangeBlocked|ValkeyReplicaLagging|ValkeyCertificateRefused"})
     for: 60m
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
@@ -182,7 +185,9 @@ groups:
   rules:
   - alert: ValkeyMemoryNearlyFull
     annotations:
-      description: Its maxmemory-policy is noeviction, so writes will fail once memory is full.
+      description: >-
+        Its maxmemory-policy can evict few keys or none, so writes will fail once
+        memory is full.
       runbook_url: docs/runbooks/ValkeyMemoryNearlyFull.md
       summary: >-
         Shard {{ $labels.shard }} of {{ $labels.valkey_namespace }}/{{
@@ -190,30 +195,34 @@ groups:
     expr: >-
       max by (valkey_namespace, valkey_cluster, shard)
       (redis_memory_used_bytes{valkey_cluster!="", role="master"} / redis_memory_max_bytes and on (valkey_namespace,
-      valkey_cluster, valkey_pod) redis_instance_info{maxmemory_policy="noeviction"}) >
-      ${ValkeyMemoryNearlyFull} < ${ValkeyMemoryFull}
+      valkey_cluster, valkey_pod) (redis_instance_info{maxmemory_policy="noeviction"}
+      or redis_instance_info{maxmemory_policy=~"volatile-.*"} and on (valkey_namespace,
+      valkey_cluster, valkey_pod) sum by (valkey_namespace, valkey_cluster, valkey_pod)
+      (10 * redis_db_keys_expiring - redis_db_keys) < 0)) > ${ValkeyMemoryNearlyFull}
+      < Inf unless on (valkey_namespace, valkey_cluster, shard)
+      valkey_operator_writes_failing{reason="MemoryFull"}
     for: 10m
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
       severity: warning
-  - alert: ValkeyMemoryFull
+  - alert: ValkeyLoginsFailing
     annotations:
-      description: Writes are failing or soon will. Reads are not affected.
-      runbook_url: docs/runbooks/ValkeyMemoryFull.md
+      description: >-
+        A client is using a wrong or outdated password. Run kubectl valkey top for its
+        user and address.
+      runbook_url: docs/runbooks/ValkeyLoginsFailing.md
       summary: >-
-        Shard {{ $labels.shard }} of {{ $labels.valkey_namespace }}/{{
-        $labels.valkey_cluster }} is out of memory
+        Logins to {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} keep
+        failing
     expr: >-
-      max by (valkey_namespace, valkey_cluster, shard)
-      (redis_memory_used_bytes{valkey_cluster!="", role="master"} / redis_memory_max_bytes and on (valkey_namespace,
-      valkey_cluster, valkey_pod) redis_instance_info{maxmemory_policy="noeviction"})
-      >= ${ValkeyMemoryFull} < Inf
-    for: 2m
+      sum by (valkey_namespace, valkey_cluster)
+      (increase(redis_acl_access_denied_auth_total{valkey_cluster!=""}[2m])) > ${ValkeyLoginsFailing}
+    for: 3m
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
-      severity: critical
+      severity: warning
   - alert: ValkeyConnectionsRejected
     annotations:
       description: The node has reached its maxclients limit.
@@ -312,26 +321,23 @@ groups:
         }} is lagging
     expr: >-
       max by (valkey_namespace, valkey_cluster) (valkey_operator_journal_lag_seconds)
-      > 90
+      > 90 unless on (valkey_namespace, valkey_cluster)
+      valkey_operator_writes_failing{reason="WritesUnconfirmed"}
     for: 5m
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
       severity: warning
-  - alert: ValkeyWritesUnconfirmed
+  - alert: ValkeyBackupDamaged
     annotations:
       description: >-
-        WAITAOF has not confirmed the writes of the last {{ $value | humanizeDuration
-        }}. Check the ValkeyCluster status for a lagging replica or journal Pod.
-      runbook_url: docs/runbooks/ValkeyWritesUnconfirmed.md
+        The operator replaces a damaged backup, and keeps the last good one. Run
+        kubectl valkey status, and find out what modified the storage.
+      runbook_url: docs/runbooks/ValkeyBackupDamaged.md
       summary: >-
-        Writes to {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are not
-        being confirmed
-    expr: >-
-      max by (valkey_namespace, valkey_cluster)
-      (valkey_operator_unconfirmed_write_age_seconds) > 90 unless max by (valkey_namespace, valkey_cluster)
-      (valkey_operator_journal_lag_seconds) > 90
-    for: 5m
+        A backup of {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has
+        failed its verification
+    expr: max by (valkey_namespace, valkey_cluster) (valkey_operator_backup_damaged) == 1
     labels:
       cluster: "{{ $labels.valkey_cluster }}"
       namespace: "{{ $labels.valkey_namespace }}"
@@ -365,8 +371,8 @@ groups:
   - alert: ValkeyNodeMetricsMissing
     annotations:
       description: >-
-        Memory and connection alerts cannot fire, and autoscalers have no data. Check
-        the Prometheus targets page for the error.
+        Memory, login and connection alerts cannot fire, and autoscalers have no data.
+        Check the Prometheus targets page for the error.
       runbook_url: docs/runbooks/ValkeyNodeMetricsMissing.md
       summary: Prometheus cannot scrape Valkey node metrics
     expr: >-

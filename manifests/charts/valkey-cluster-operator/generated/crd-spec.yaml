@@ -527,6 +527,12 @@ versions:
                     rule: >-
                       (!has(self.proxy) || !has(self.proxy.url) ||
                       self.proxy.url.matches('^(https?://([^@?#\\s/:,]+|[\\[][0-9A-Fa-f:.]+[\\]])(:0*([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?(/[^@?#\\s]*)?)?$'))
+                verify:
+                  description: >-
+                    Whether to verify the first backup in a storage, and then the latest one with
+                    its journal once a week (default true).
+                  nullable: true
+                  type: boolean
               required:
               - storage
               type: object
@@ -2839,6 +2845,28 @@ versions:
                   description: Hash of the storage settings, used to detect changes.
                   nullable: true
                   type: string
+                verification:
+                  description: Schedule and results of verifications.
+                  properties:
+                    damaged:
+                      nullable: true
+                      type: string
+                    damagedAt:
+                      format: date-time
+                      nullable: true
+                      type: string
+                    kept:
+                      nullable: true
+                      type: string
+                    nextAt:
+                      format: date-time
+                      nullable: true
+                      type: string
+                    passedAt:
+                      format: date-time
+                      nullable: true
+                      type: string
+                  type: object
                 warnings:
                   description: >-
                     Anomalies the last successful backup found in the storage, such as a
@@ -3083,6 +3111,67 @@ versions:
               - request
               - state
               type: object
+            history:
+              description: "Recent exits, failovers, outages and losses, newest first: up to ten exits, ten unplanned failovers and five of each other kind."
+              items:
+                properties:
+                  downtimeMs:
+                    description: How long the shard was without a responsive primary, if the operator saw it.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  kind:
+                    description: "`Exit`: a node stopped unexpectedly."
+                    enum:
+                    - Exit
+                    - Failover
+                    - PlannedFailover
+                    - Outage
+                    - Loss
+                    type: string
+                  message:
+                    description: What happened.
+                    type: string
+                  pod:
+                    description: The Pod that exited or was the primary.
+                    type: string
+                  podUid:
+                    description: Its UID.
+                    type: string
+                  reason:
+                    description: >-
+                      The cause, such as `Crashed`, `OOMKilled`, `WorkerUnreachable`, `NodeBusy` or
+                      `Upgrade`.
+                    type: string
+                  shard:
+                    description: Index of the affected shard, if there is just one.
+                    format: int32
+                    nullable: true
+                    type: integer
+                  stackTrace:
+                    description: The crashed thread's stack, for the last five crashes.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  successor:
+                    description: The Pod that became the primary.
+                    type: string
+                  time:
+                    description: When it began.
+                    format: date-time
+                    type: string
+                  worker:
+                    description: Its worker node.
+                    type: string
+                required:
+                - kind
+                - message
+                - reason
+                - time
+                type: object
+              type: array
+              x-kubernetes-list-type: atomic
             image:
               description: The last image that reached every shard.
               nullable: true
@@ -3291,7 +3380,7 @@ versions:
               - keys
               type: object
             lastVerification:
-              description: Result of the last `valkey.io/verify-backup` request.
+              description: Result of the last backup verification, whether automatic or requested.
               nullable: true
               properties:
                 backup:
@@ -3301,7 +3390,7 @@ versions:
                   description: Human-readable result.
                   type: string
                 request:
-                  description: Annotation value.
+                  description: Value of the `valkey.io/verify-backup` annotation when it started.
                   type: string
                 result:
                   description: "`Failed` means the backup could not be checked."
@@ -3798,6 +3887,10 @@ versions:
                 type: object
               type: array
               x-kubernetes-list-type: atomic
+            version:
+              description: The oldest Valkey version among the running nodes.
+              nullable: true
+              type: string
             waiting:
               description: Up to eight things the operator is waiting for, in order.
               items:

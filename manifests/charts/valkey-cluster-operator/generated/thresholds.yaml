@@ -1,4 +1,5 @@
 ValkeyCertificateExpiresSoon: 14.0
-ValkeyMemoryFull: 0.95
+ValkeyLoginsFailing: 5.0
 ValkeyMemoryNearlyFull: 0.85
 ValkeyOperatorErrors: 10.0
+ValkeyRepeatedFailures: 3.0
