@@ -82,6 +82,9 @@ async fn run_operator_commands(node: &dyn Node, other: SocketAddr) {
     let _ = node.call(&["CLIENT", "UNBLOCK", "0"]).await;
     let _ = node.call(&["CLIENT", "NO-EVICT", "ON"]).await;
     let _ = commands::purge_memory(node).await;
+    // The plugin sends these two for `top`.
+    let _ = node.call(&["SLOWLOG", "GET"]).await;
+    let _ = node.call(&["ACL", "LOG"]).await;
     // This form needs the same permission as the real command, but leaves the server running.
     let _ = node.call(&["SHUTDOWN", "ABORT"]).await;
     let _ = node.call(&["READONLY"]).await;

@@ -18,8 +18,7 @@ use crate::render::backups::{
     describe_damage, describe_last_backup, describe_next_backup, describe_restore, describe_verification,
 };
 use crate::render::journal::JournalView;
-use crate::render::status::cluster_arguments;
-use crate::render::text::format_time;
+use crate::render::text::{cluster_arguments, format_time};
 
 /// How long a restore warning is reported at warning level. After that, it is only informational.
 const RECENT_RESTORE: Duration = Duration::from_hours(7 * 24);

@@ -29,8 +29,8 @@ use crate::advice::{canary_advice, memory_request_advice, point_in_time_advice};
 use crate::check_result::{EvictionResult, WriteResult};
 use crate::problems::{cluster_problems, remedy_for};
 use crate::render::history::repeated_failures_advice;
-use crate::render::status::{cluster_arguments, describe_loss, pause_condition, replicas_per_shard};
-use crate::render::text::format_count;
+use crate::render::status::{describe_loss, pause_condition, replicas_per_shard};
+use crate::render::text::{cluster_arguments, format_count};
 
 /// Warning threshold for memory usage, as a percentage of `maxmemory`.
 const MEMORY_WARNING_PERCENT: u64 = 90;

@@ -8,8 +8,7 @@ use valkey_cluster_core::plan::analysis::rewind::new_request;
 use valkey_cluster_core::plan::record::recorded_state;
 
 use crate::render::journal::JournalView;
-use crate::render::status::cluster_arguments;
-use crate::render::text::{format_age, format_duration};
+use crate::render::text::{cluster_arguments, format_age, format_duration};
 
 /// Returns the warnings to show before rewinding to `to`.
 ///

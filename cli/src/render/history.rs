@@ -8,9 +8,8 @@ use valkey_cluster_core::api::history_status::{
 use valkey_cluster_core::model::crash::CrashReport;
 use valkey_cluster_core::model::{Advice, Moment};
 
-use super::status::cluster_arguments;
 use super::table::{Cell, render_table};
-use super::text::{format_age, format_micros, wrap_line};
+use super::text::{cluster_arguments, format_age, format_micros, wrap_line};
 use super::{Style, Tone};
 
 const COLUMNS: [&str; 7] = ["HISTORY", "AGE", "SHARD", "MEMBER", "WORKER", "NO PRIMARY FOR", "TIME"];

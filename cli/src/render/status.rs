@@ -27,7 +27,8 @@ use super::import::{import_action, import_entries};
 use super::rewind::describe_undo;
 use super::table::{Cell, render_table};
 use super::text::{
-    Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
+    Entry, cluster_arguments, format_age, format_count, format_duration, format_time, render_entries,
+    wrap_sentence,
 };
 use super::{Style, Tone};
 use crate::advice::{canary_advice, point_in_time_advice, spec_advice};
@@ -228,11 +229,6 @@ pub fn describe_loss(loss: &DataLoss, now: Timestamp) -> String {
         loss.slots,
         loss.message
     )
-}
-
-/// Returns `NAME -n NAMESPACE` for use in suggested commands.
-pub(crate) fn cluster_arguments(cluster: &ValkeyCluster) -> String {
-    format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
 }
 
 fn header_line(cluster: &ValkeyCluster, is_stale: bool, style: &Style) -> String {

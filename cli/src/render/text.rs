@@ -1,7 +1,9 @@
-//! Formats labelled messages, durations and counts.
+//! Formats labelled messages, durations, counts and command arguments.
 
 use console::measure_text_width;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
+use valkey_cluster_core::api::ValkeyCluster;
 use valkey_cluster_core::model::Moment;
 pub use valkey_cluster_core::model::quantity::{format_bytes, format_count};
 
@@ -99,4 +101,9 @@ pub fn format_micros(us: u64) -> String {
         2_000..2_000_000 => format!("{} ms", us / 1000),
         _ => format!("{}.{} s", us / 1_000_000, us / 100_000 % 10),
     }
+}
+
+/// Returns `NAME -n NAMESPACE` for use in suggested commands.
+pub(crate) fn cluster_arguments(cluster: &ValkeyCluster) -> String {
+    format!("{} -n {}", cluster.name_any(), cluster.namespace().unwrap_or_default())
 }

@@ -284,7 +284,7 @@ fn computes_hot_slots_from_two_samples() {
     let slots = load_between(Shard(0), (&reading(0), &reading(4096)), Duration::from_secs(2)).unwrap();
     let cluster = facts_with_spec(&json!({ "balance": { "by": "Traffic" } })).cluster;
     let lines = render_sample(&cluster, &slots, &Style::plain(now()));
-    assert_eq!(lines[3..6], ["SLOT  SHARD  CPU  TRAFFIC    KEYS", "2     0      2m   2.0 KiB/s  2", ""]);
+    assert_eq!(lines[6..8], ["SLOT  SHARD  CPU  TRAFFIC    KEYS", "2     0      2m   2.0 KiB/s  2"]);
     assert!(lines.concat().ends_with("--shard 0 -- cluster getkeysinslot 2 10"), "{lines:?}");
     assert_eq!(load_between(Shard(0), (r#"error:"NOPERM""#, "[]"), Duration::ZERO), None);
 }

@@ -84,6 +84,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("scheduling.node.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("scheduling.zone.spread.primaries.mode", "the plan cases `spread_primaries` and `placement`"),
     ("maxBorrowedMemory", "the plan cases `memory_loans`"),
+    ("backup.verify", "the report tests in `verification`"),
     ("canaryShards", "the tests in `canary`"),
     ("failoverPolicy.fencing", "the plan cases `fences`"),
     ("failoverPolicy.mode", "the plan cases `takeover`"),

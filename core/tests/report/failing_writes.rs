@@ -56,7 +56,7 @@ fn full_memory_counts_only_if_writes_are_rejected() {
 #[test]
 fn throttling_counts_only_if_writes_wait_for_seconds() {
     let throttled =
-        |state| failing(&parse_world(&["cluster 3x1 healthy", &format!("guard 1-0 {state}")]).unwrap());
+        |state| failing(&parse_world(&["cluster 3x1 healthy", &format!("past guard 1-0 {state}")]).unwrap());
     assert_eq!([throttled("slows"), throttled("stalls")], ["", "1 WritesSlowed"]);
 }
 

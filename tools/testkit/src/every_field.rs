@@ -160,7 +160,7 @@ fn import_spec() -> Value {
 fn backup(storage: &Value) -> Value {
     let name = "20261225T060000Z-3f2a9c1e";
     json!({
-        "storage": storage, "schedule": "@daily", "consistency": "Shard", "onShardLoss": "Refill",
+        "storage": storage, "schedule": "@daily", "consistency": "Shard", "onShardLoss": "Refill", "verify": true,
         "continuous": true, "continuousIntervalSeconds": 1, "serviceAccountName": "valkey-writer", "resources": resources(),
         "keep": { "last": 7, "days": 1, "pinned": [name], "released": [name] },
     })

@@ -67,6 +67,7 @@ replicas: 6
 selector: valkey.io/cluster=c,valkey.io/cluster-uid=u,valkey.io/role=primary
 shards: 3
 state: Initializing
+version: "9.1.5"
 waiting:
 - message: "Introducing nodes to each other: 12 pairs left"
   reason: JoiningNodes

@@ -95,6 +95,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: 6 of 6 nodes report the cluster as ok
   reason: Agreeing

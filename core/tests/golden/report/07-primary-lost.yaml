@@ -104,6 +104,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: Shard 1 has no available primary
   reason: Electing

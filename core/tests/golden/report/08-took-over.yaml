@@ -24,6 +24,15 @@ conditions:
   status: "True"
   type: SlotsAssigned
 formed: true
+history:
+- kind: Failover
+  message: >-
+    it began before this operator process was watching, so the time is when it was
+    noticed
+  reason: Unknown
+  shard: 1
+  successor: valkey-c-1-1
+  time: "2026-01-02T03:04:07Z"
 message: "Missing Pods: 1"
 minorityTimeoutMs: 9750
 nodes:
@@ -88,6 +97,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: "Missing Pods: 1"
   reason: AddingPods

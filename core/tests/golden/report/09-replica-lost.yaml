@@ -88,6 +88,7 @@ topology:
     worker: w2
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: "Missing Pods: 1"
   reason: AddingPods

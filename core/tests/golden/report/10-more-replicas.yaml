@@ -96,6 +96,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: "Missing Pods: 3"
   reason: AddingPods

@@ -104,5 +104,6 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 # Normal WaitingForReplicas: Waiting for replicas of shards 0, 1, 2
 # shards {"lost": 0, "ready": 0, "short": 3} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

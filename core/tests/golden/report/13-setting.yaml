@@ -100,5 +100,6 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 # Warning SettingRefused: spec.config: Valkey 9.1.5 has no setting "maxmemry"; correct or remove it
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

@@ -97,4 +97,5 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 # shards {} members {} spread 0

@@ -112,6 +112,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: "Primary 10101010 (slots 5461-10921) is unavailable: waiting for the replicas to elect a new primary"
   reason: Electing

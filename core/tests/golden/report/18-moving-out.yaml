@@ -133,6 +133,7 @@ topology:
     worker: w2
   shard: 3
   slots: 0-1364 5461-6143
+version: "9.1.2"
 waiting:
 - message: Slots are moving between shards
   reason: MovingSlots

@@ -132,6 +132,7 @@ topology:
     worker: w2
   shard: 3
   slots: 14336-16383
+version: "9.1.2"
 waiting:
 - message: Slots are moving between shards
   reason: MovingSlots

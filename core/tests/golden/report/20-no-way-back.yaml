@@ -120,6 +120,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "8.1.1"
 waiting:
 - message: "Waiting for replicas of shard 2 to sync: 1 left"
   reason: Syncing

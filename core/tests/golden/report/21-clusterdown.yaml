@@ -106,6 +106,7 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 waiting:
 - message: Waiting until all nodes agree on the topology
   reason: Agreeing

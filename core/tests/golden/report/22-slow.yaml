@@ -97,5 +97,6 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 # Warning NodeSlow: valkey-c-2-0: slow responses (250 ms or more), unlike the other nodes. Check the load on its worker, and look for long-running commands and scripts
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

@@ -99,5 +99,6 @@ topology:
     worker: w0
   shard: 2
   slots: 10922-16383
+version: "9.1.5"
 # Warning MemoryFull: Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

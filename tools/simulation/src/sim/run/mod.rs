@@ -124,8 +124,10 @@ pub fn continue_with(mut world: World, script: &Script) -> RunResult {
             // after a quiet minute, and a retry backoff or the rebalancing cooldown can also last longer
             // than `QUIET_TICKS`. So can the backoff before a fragmented member is replaced again.
             let awaits_compaction = world.valkey.nodes.values().any(|node| node.maxmemory().is_lowered());
-            let has_pending_work =
-                will_retry_step(&world, &pass) || world.awaits_round() || awaits_compaction;
+            let has_pending_work = will_retry_step(&world, &pass)
+                || world.awaits_round()
+                || awaits_compaction
+                || world.is_newest_backup_damaged();
             if (is_busy(&pass) || has_pending_work) && world.now - last_event <= timeout {
                 quiet_since = world.now;
                 continue;

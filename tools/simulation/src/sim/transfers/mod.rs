@@ -149,6 +149,11 @@ impl World {
         self.transfers.storage_moves > 0 && (pods.is_backing_up() || pods.all().any(|pod| pod.terminating))
     }
 
+    /// Whether the operator has found the newest backup damaged. Its replacement follows after a backoff.
+    pub(crate) fn is_newest_backup_damaged(&self) -> bool {
+        self.resource.status.iter().flat_map(|status| &status.backup).any(BackupStatus::is_newest_damaged)
+    }
+
     fn has_verified(&self, request: &str) -> bool {
         let last = self.resource.status.as_ref().and_then(|status| status.last_verification.as_ref());
         last.is_some_and(|last| last.request == request)
@@ -161,13 +166,7 @@ impl World {
             "the backup was never loaded"
         } else if self.transfers.verification.as_ref().is_some_and(|request| !self.has_verified(request)) {
             "the backup was never verified"
-        } else if self
-            .resource
-            .status
-            .iter()
-            .flat_map(|status| &status.backup)
-            .any(BackupStatus::is_newest_damaged)
-        {
+        } else if self.is_newest_backup_damaged() {
             "the damaged backup was never replaced"
         } else if self.has_unfinished_rewind() {
             "the rewind has not ended with a backup"
