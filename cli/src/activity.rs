@@ -18,8 +18,8 @@ use crate::slot_sample::{SlotLoad, load_between, slot_queries};
 
 /// The time between the two readings.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
-/// The most clients to list. `CLIENT LIST` blocks a node for about 3 µs per client.
-pub const MAX_CLIENTS: u64 = 10_000;
+/// The most clients to list. `CLIENT LIST` blocks a node for about 7 µs per client (measured on 9.1).
+pub const MAX_CLIENTS: u64 = 2000;
 /// Timeout for the first command. Valkey only answers `BUSY` after 5 s.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the readings, each of whose commands may wait behind a slow one.

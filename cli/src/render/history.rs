@@ -9,7 +9,7 @@ use valkey_cluster_core::model::crash::CrashReport;
 use valkey_cluster_core::model::{Advice, Moment};
 
 use super::table::{Cell, render_table};
-use super::text::{cluster_arguments, format_age, format_micros, wrap_line};
+use super::text::{format_age, format_micros, wrap_line};
 use super::{Style, Tone};
 
 const COLUMNS: [&str; 7] = ["HISTORY", "AGE", "SHARD", "MEMBER", "WORKER", "NO PRIMARY FOR", "TIME"];
@@ -54,14 +54,13 @@ fn describe_cause(entry: &HistoryEntry) -> String {
 
 /// Warns if a cluster keeps crashing or failing over, even though each failure was repaired.
 pub fn repeated_failures_advice(cluster: &ValkeyCluster, now: Timestamp) -> Option<Advice> {
-    let count = recent_failures(&cluster.status.as_ref()?.history, Moment(now.as_millisecond()));
-    let arguments = cluster_arguments(cluster);
-    (count >= REPEATED_FAILURES).then(|| {
-        Advice::new(
-            format!("{count} crashes or unplanned failovers in the last hour"),
-            format!("look for a common cause or worker in the history: kubectl valkey status {arguments}"),
-        )
-    })
+    let history = &cluster.status.as_ref()?.history;
+    let count = recent_failures(history, Moment(now.as_millisecond()));
+    let latest = history.iter().find(|entry| entry.is_failure()).filter(|_| count >= REPEATED_FAILURES)?;
+    Some(Advice::new(
+        format!("{count} crashes or unplanned failovers in the last hour, most recently {}", latest.reason),
+        "look for a common cause or worker in the status history; see the ValkeyRepeatedFailures runbook",
+    ))
 }
 
 /// Returns the recorded stack traces of one shard or all, oldest first, as log lines that begin with the Pod's name.

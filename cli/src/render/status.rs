@@ -27,8 +27,7 @@ use super::import::{import_action, import_entries};
 use super::rewind::describe_undo;
 use super::table::{Cell, render_table};
 use super::text::{
-    Entry, cluster_arguments, format_age, format_count, format_duration, format_time, render_entries,
-    wrap_sentence,
+    Entry, format_age, format_count, format_duration, format_time, render_entries, wrap_sentence,
 };
 use super::{Style, Tone};
 use crate::advice::{canary_advice, point_in_time_advice, spec_advice};

@@ -310,7 +310,7 @@ reasons! {
         JournalInterrupted: "Continuous backup is not recording a shard's writes, or has a gap until the \
             next backup. `WAITAOF` times out in the meantime. Also reported in the `ContinuousBackupReady` \
             condition.",
-            "make sure the journal Pod is running and can reach the primaries and the storage; the operator then \
+            "fix the named cause in the storage, the journal Pod or their network; the operator then \
              takes a backup if the journal needs one";
         RetentionFailed: "A backup completed, but older ones could not be deleted.",
             "grant permission to remove objects from the storage";

@@ -60,6 +60,7 @@ pub(super) fn all_problems(
     all.extend(member_problems::slow_nodes(v));
     all.extend(each(R::UsersACLError, health.users.iter().flat_map(|users| users.refused.clone())));
     all.extend(backup.into_iter().flat_map(|status| backup_failures(v, status)));
+    all.extend(each(R::WritesUnconfirmed, lag::unconfirmed_writes(v)));
     all.extend(each(R::KnownFault, fault_warnings(v).into_iter().map(|fault| fault.advice)));
     all.extend(each(R::FunctionsDiffer, notices::conflicting_functions(v)));
     all.extend(each(R::MemoryOvercommitted, notices::memory_overcommitted(v)));
@@ -71,7 +72,6 @@ pub(super) fn all_problems(
     all.extend(each(R::DrainBlocked, blocked_drain::blocked_drain(v, &all)));
     all.extend(each(R::FenceTripped, fences::tripped_fences(health)));
     all.extend(each(R::WritesSlowed, notices::throttled_writes(v)));
-    all.extend(each(R::WritesUnconfirmed, lag::unconfirmed_writes(v)));
     all.extend(each(R::ModulesNotLoaded, modules::modules_not_loaded(&s.desired)));
     all.extend(each(R::ModuleLimited, modules::module_limitations(v)));
     all.extend(each(R::RestoreIgnored, restore::ignored_rewind(s).or_else(|| restore::ignored_restore(s))));

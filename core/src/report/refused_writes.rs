@@ -187,8 +187,8 @@ fn memory_full(v: &ClusterView<'_>) -> Option<Problem> {
 
 fn eviction_advice(v: &ClusterView<'_>) -> &'static str {
     if v.responding().any(|(_, node)| node.memory.is_some_and(|memory| memory.evicts_only_expiring)) {
-        "give keys a TTL or set maxmemory-policy to allkeys-lru, since a volatile policy only evicts keys with a TTL"
+        "set TTLs, since a volatile policy only evicts keys with a TTL; a cache can set maxmemory-policy to allkeys-lru"
     } else {
-        "set maxmemory-policy in spec.config to one that evicts keys"
+        "for a cache, set maxmemory-policy in spec.config to one that evicts keys"
     }
 }

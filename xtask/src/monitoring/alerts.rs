@@ -32,8 +32,8 @@ const CLUSTER_ALERTS: &[Alert] = &[
                      or on (@) label_replace(max by (@) (valkey_operator_fences_tripped) > 0, \
                      \"reason\", \"FenceTripped\", \"\", \"\")",
         summary: "Writes to @ are failing{{ with $labels.shard }} in shard {{ . }}{{ end }}: {{ $labels.reason }}",
-        description: "The shard has been rejecting or stalling writes for a minute. Run kubectl valkey status for the \
-                      details and the fix.",
+        description: "Writes or their WAITAOF confirmations have been failing or stalling for a minute. Run kubectl \
+                      valkey status for the details and the fix.",
     },
     Alert {
         name: "ValkeyRepeatedFailures",
@@ -41,8 +41,8 @@ const CLUSTER_ALERTS: &[Alert] = &[
         minutes: 0,
         expression: "max by (@) (valkey_operator_recent_failures) >= 3",
         summary: "@ has had {{ $value }} crashes or unplanned failovers in the last hour",
-        description: "Each was repaired, but may have lost the latest writes. Run kubectl valkey status for their \
-                      causes and workers, and kubectl valkey logs for stack traces.",
+        description: "Each failure may have lost the latest writes. Run kubectl valkey status for their causes and \
+                      workers.",
     },
     // A new leader may count a loss before it is first scraped, in which case `increase` sees no change. The
     // second clause therefore matches a new series with a non-zero value.

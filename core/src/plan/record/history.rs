@@ -14,6 +14,7 @@ use crate::api::history_status::{HistoryEntry, HistoryKind, WORKER_SHUTDOWN};
 use crate::api::{ShardTopology, ValkeyClusterStatus};
 use crate::model::crash::{CrashLog, SIGKILL, signal_of};
 use crate::model::outages::{Outage, OutageCause};
+use crate::model::quantity::format_bytes;
 use crate::model::{Moment, Phase, Pod, Shard};
 use crate::view::outage_history::outages_after;
 
@@ -135,9 +136,15 @@ fn exit_entry(pod: &Pod) -> Option<HistoryEntry> {
     let Phase::Finished { at, .. } = pod.phase else { return None };
     let (reason, message) =
         pod.problem.as_ref().map_or(("", ""), |p| (p.reason.as_str(), p.message.as_str()));
+    let out_of_memory = match pod.memory_limit {
+        Some(limit) => {
+            format!("the kernel killed it because memory ran out; its limit was {}", format_bytes(limit))
+        }
+        None => "the kernel killed it because the worker ran out of memory; it had no limit".to_owned(),
+    };
     let (reason, message, stack_trace) = match (&pod.crash_log, pod.exit_code.and_then(signal_of)) {
         (CrashLog::Read(report), _) => ("Crashed", report.cause.as_str(), report.stack_trace.clone()),
-        _ if reason == "OOMKilled" => (reason, "the kernel killed it because memory ran out", Vec::new()),
+        _ if reason == "OOMKilled" => (reason, out_of_memory.as_str(), Vec::new()),
         _ if pod.terminating => return None,
         _ if pod.disrupted && reason != "Evicted" => (WORKER_SHUTDOWN, message, Vec::new()),
         _ if !["", "Error", "Completed"].contains(&reason) => (reason, message, Vec::new()),

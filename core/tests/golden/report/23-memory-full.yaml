@@ -1,18 +1,18 @@
 conditions:
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or for a cache, set maxmemory-policy in spec.config to one that evicts keys"
   observedGeneration: 1
   reason: MemoryFull
   status: "False"
   type: Ready
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or for a cache, set maxmemory-policy in spec.config to one that evicts keys"
   observedGeneration: 1
   reason: MemoryFull
   status: "False"
   type: Progressing
 - lastTransitionTime: "2026-01-02T03:04:05Z"
-  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+  message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or for a cache, set maxmemory-policy in spec.config to one that evicts keys"
   observedGeneration: 1
   reason: MemoryFull
   status: "True"
@@ -30,7 +30,7 @@ conditions:
   status: "True"
   type: SlotsAssigned
 formed: true
-message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys"
+message: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or for a cache, set maxmemory-policy in spec.config to one that evicts keys"
 minorityTimeoutMs: 9750
 nodes:
 - ip: "10.0.0.0"
@@ -60,7 +60,7 @@ nodes:
 observedGeneration: 1
 problems:
 - next: >-
-    raise maxmemory in spec.config, add shards, delete keys, or set
+    raise maxmemory in spec.config, add shards, delete keys, or for a cache, set
     maxmemory-policy in spec.config to one that evicts keys
   problem: "Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB)"
   reason: MemoryFull
@@ -100,5 +100,5 @@ topology:
   shard: 2
   slots: 10922-16383
 version: "9.1.5"
-# Warning MemoryFull: Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or set maxmemory-policy in spec.config to one that evicts keys
+# Warning MemoryFull: Writes are failing because maxmemory has been reached: shard 1 (41.5 MiB); raise maxmemory in spec.config, add shards, delete keys, or for a cache, set maxmemory-policy in spec.config to one that evicts keys
 # shards {"lost": 0, "ready": 3, "short": 0} members {"ended": 0, "joining": 0, "leaving": 0, "pending": 0, "ready": 6, "silent": 0} spread 0

@@ -4,8 +4,8 @@ groups:
   - alert: ValkeyWritesFailing
     annotations:
       description: >-
-        The shard has been rejecting or stalling writes for a minute. Run kubectl
-        valkey status for the details and the fix.
+        Writes or their WAITAOF confirmations have been failing or stalling for a
+        minute. Run kubectl valkey status for the details and the fix.
       runbook_url: docs/runbooks/ValkeyWritesFailing.md
       summary: "Writes to {{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} are failing{{ with $labels.shard }} in shard {{ . }}{{ end }}: {{ $labels.reason }}"
     expr: >-
@@ -21,8 +21,8 @@ groups:
   - alert: ValkeyRepeatedFailures
     annotations:
       description: >-
-        Each was repaired, but may have lost the latest writes. Run kubectl valkey
-        status for their causes and workers, and kubectl valkey logs for stack traces.
+        Each failure may have lost the latest writes. Run kubectl valkey status for
+        their causes and workers.
       runbook_url: docs/runbooks/ValkeyRepeatedFailures.md
       summary: "{{ $labels.valkey_namespace }}/{{ $labels.valkey_cluster }} has had {{ $value }} crashes or unplanned failovers in the last hour"
     expr: >-
