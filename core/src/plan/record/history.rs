@@ -76,7 +76,10 @@ fn primary_changes(pass: &FinishedPass<'_>, topology: &[ShardTopology]) -> Vec<H
             Some((outage, ended, outage.primary.uid == log.primary.uid))
         });
         let entry = match seen {
-            Some((outage, ended, true)) => return_entry(outage, ended)?,
+            // Another operator process may have recorded a primary that this one never saw.
+            Some((outage, ended, true)) => {
+                unseen_failover_entry(last, successor, s.now).or_else(|| return_entry(outage, ended))?
+            }
             Some((outage, ended, false)) => {
                 HistoryEntry { successor: successor.clone(), ..failover_entry(outage, ended) }
             }
