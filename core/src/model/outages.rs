@@ -48,8 +48,8 @@ pub struct Outage {
     pub hand_over: Option<StartedHandOver>,
 }
 
-/// What happened to a primary. A later variant explains an earlier one: a node in a script first times out, and the Pod
-/// on a lost worker is deleted afterwards.
+/// What happened to a primary. A later variant explains an earlier one: a node in a script first times out, a busy node
+/// is only replaced once it has exited or lost its worker, and the Pod on a lost worker is deleted afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum OutageCause {
     /// It responds, but does not own the slots.
@@ -58,12 +58,12 @@ pub enum OutageCause {
     PodDeleted,
     /// It does not respond.
     NodeSilent,
+    /// It is running a script.
+    NodeBusy,
     /// It refuses connections, usually because it has exited.
     NodeRefuses,
     /// Its worker is down or cut off.
     WorkerUnreachable,
-    /// It is running a script.
-    NodeBusy,
 }
 
 /// A planned failover.

@@ -71,6 +71,47 @@ fn crash_and_failover_are_one_entry_in_either_order() {
 }
 
 #[test]
+fn exit_explains_the_failover_of_a_primary_that_was_already_unresponsive() {
+    for earlier in [ProbeFailure::Busy, ProbeFailure::Timeout, ProbeFailure::Reset] {
+        let mut c = cluster("3x1");
+        fail(&mut c, "1-0", earlier);
+        c.pass();
+        c.wait(10);
+        exit(&mut c, "1-0", (137, "OOMKilled"), CrashLog::Absent);
+        c.pass();
+        c.after(&PROMOTE_REPLICA);
+        assert_eq!(summary(&c), ["Exit OOMKilled valkey-c-1-0 > valkey-c-1-1 Some(12000)"], "{earlier:?}");
+    }
+}
+
+#[test]
+fn lost_worker_explains_the_failover_of_a_busy_primary() {
+    let mut c = cluster("3x1");
+    fail(&mut c, "1-0", ProbeFailure::Busy);
+    c.pass();
+    fail(&mut c, "1-0", ProbeFailure::Timeout);
+    c.snapshot.monitors.unacknowledged.insert(PodUid::new("u1-0"));
+    c.after(&PROMOTE_REPLICA);
+    assert_eq!(summary(&c), ["Failover WorkerUnreachable valkey-c-1-0 > valkey-c-1-1 Some(1000)"]);
+}
+
+#[test]
+fn crash_long_after_a_failover_is_a_new_entry() {
+    let mut c = cluster("3x1");
+    // A firewall that rejects connections looks like an exit.
+    fail(&mut c, "1-0", ProbeFailure::Refused);
+    c.pass();
+    c.after(&PROMOTE_REPLICA);
+    c.wait(7200);
+    exit(&mut c, "1-0", (139, "Error"), assertion());
+    c.pass();
+    c.after(&[]);
+    let failover = "Failover NodeRefuses valkey-c-1-0 > valkey-c-1-1 Some(1000)";
+    assert_eq!(summary(&c), ["Exit Crashed valkey-c-1-0 >  None", failover]);
+    assert_eq!(recent_failures(&c.status.history, c.snapshot.now), 1);
+}
+
+#[test]
 fn exit_code_gives_the_reason_without_a_log() {
     let cases = [
         (139, "Error", "Crashed"),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::losses::Loss;
 use super::pass::FinishedPass;
-use crate::api::convert::api_time;
+use crate::api::convert::{api_time, moment_of};
 use crate::api::history_status::{HistoryEntry, HistoryKind, WORKER_SHUTDOWN};
 use crate::api::{ShardTopology, ValkeyClusterStatus};
 use crate::model::crash::{CrashLog, SIGKILL, signal_of};
@@ -104,9 +104,9 @@ fn failover_entry(outage: &Outage, ended: Moment) -> HistoryEntry {
         }
         OutageCause::PodDeleted => "its Pod was deleted",
         OutageCause::NodeSilent => "it stopped responding, but its connections stayed open",
+        OutageCause::NodeBusy => "it was running a script or function",
         OutageCause::NodeRefuses => "it refused connections",
         OutageCause::WorkerUnreachable => "its worker was down or cut off",
-        OutageCause::NodeBusy => "it was running a script or function",
     };
     let is_planned = outage.hand_over.is_some() || outage.cause == OutageCause::Demoted;
     let kind = if is_planned { HistoryKind::PlannedFailover } else { HistoryKind::Failover };
@@ -175,10 +175,7 @@ fn loss_entry(pass: &FinishedPass<'_>, loss: &Loss) -> HistoryEntry {
 
 /// Adds an entry. A primary's exit and the failover after it become one entry, in whichever order they are seen.
 fn add_or_merge(history: &mut Vec<HistoryEntry>, new: HistoryEntry) {
-    let Some(known) = history
-        .iter_mut()
-        .find(|known| is_about_exit(known) && is_about_exit(&new) && known.pod_uid == new.pod_uid)
-    else {
+    let Some(known) = history.iter_mut().find(|known| is_same_exit(known, &new)) else {
         return history.insert(0, new);
     };
     if new.kind == HistoryKind::Failover {
@@ -188,6 +185,15 @@ fn add_or_merge(history: &mut Vec<HistoryEntry>, new: HistoryEntry) {
         (known.kind, known.reason, known.message) = (new.kind, new.reason, new.message);
         known.stack_trace = new.stack_trace;
     }
+}
+
+/// Whether both entries are about the same exit. A firewall also refuses connections, and its Pod may crash much later.
+fn is_same_exit(known: &HistoryEntry, new: &HistoryEntry) -> bool {
+    let outage_end = moment_of(&known.time).plus_ms(known.downtime_ms.unwrap_or(0));
+    known.pod_uid == new.pod_uid
+        && is_about_exit(known)
+        && is_about_exit(new)
+        && (known.kind == HistoryKind::Exit || moment_of(&new.time) < outage_end + MAX_REPORT_DELAY)
 }
 
 /// Whether the entry is an exit, or a failover that looks like one.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 use valkey_cluster_operator::api::history_status::HistoryKind;
 use valkey_cluster_operator::model::valkey_config::SLOT_STATISTICS;
 
@@ -38,11 +39,14 @@ async fn run(context: &TestContext) -> Result<()> {
     cluster.ready(cluster.applied, LIMIT).await?;
     check_top(context, &cluster, &plugin).await?;
 
-    // A paused cluster keeps the crashed Pod, so that the bundle includes its log.
+    let primary = cluster.primary_of(0).await?;
+    let script = start_endless_script(&cluster, &primary).await?;
+    // A paused cluster keeps the crashed Pod, so that the bundle includes its log. The pass that reports the pause
+    // also finds the primary busy, so the history has two causes to choose from.
     patch(&cluster, json!({ "spec": { "paused": true } })).await?;
     cluster.wait_for_status("the pause", LIMIT, |cr| condition(cr, "Paused").is_some()).await?;
-    let primary = cluster.primary_of(0).await?;
-    crash_in_command(context, &cluster, &primary).await?;
+    crash(context, &cluster, &primary).await?;
+    ensure!(script.await?.is_err(), "the script should end with the connection");
     let has_trace = |cr: &valkey_cluster_operator::api::ValkeyCluster| {
         cr.status.iter().flat_map(|status| &status.history).any(|entry| !entry.stack_trace.is_empty())
     };
@@ -91,24 +95,29 @@ async fn check_top(context: &TestContext, cluster: &Cluster, plugin: &Plugin) ->
     Ok(())
 }
 
-/// Makes a server run an illegal instruction in a script that has [`PASSWORD`] as an argument.
-async fn crash_in_command(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
+/// Starts a script that has [`PASSWORD`] as an argument, and waits until the server answers `BUSY`.
+async fn start_endless_script(cluster: &Cluster, pod: &str) -> Result<JoinHandle<Result<()>>> {
     let (mut caller, mut observer) =
         (Server::of_pod(cluster, pod).await?, Server::of_pod(cluster, pod).await?);
     caller.call(&["CONFIG", "SET", "busy-reply-threshold", "100"]).await?;
     let script =
-        tokio::spawn(async move { caller.attempt(&["EVAL", "while true do end", "0", PASSWORD]).await });
+        tokio::spawn(
+            async move { caller.attempt(&["EVAL", "while true do end", "0", PASSWORD]).await.map(drop) },
+        );
     eventually("the script to run", LIMIT, async || {
         observer.attempt(&["GET", "key"]).await?.error().map(drop).context("the server is not busy")
     })
     .await?;
+    Ok(script)
+}
+
+/// Makes a server run an illegal instruction.
+async fn crash(context: &TestContext, cluster: &Cluster, pod: &str) -> Result<()> {
     let sandbox = context.require_sandbox("crashes processes on the workers")?;
     let server = running_server(context, cluster, pod).await?;
     let suspension = suspend_server(sandbox, running_server(context, cluster, pod).await?)?;
     eventually("the server to stop", LIMIT, async || server.corrupt_code()).await?;
-    suspension.repair()?;
-    ensure!(script.await?.is_err(), "the script should end with the connection");
-    Ok(())
+    suspension.repair()
 }
 
 async fn ensure_no_leak(context: &TestContext, cluster: &Cluster, plugin: &Plugin) -> Result<()> {
@@ -136,7 +145,7 @@ async fn check_history(
             && exit.reason == "Crashed"
             && !exit.worker.is_empty()
             && exit.downtime_ms.is_some(),
-        "{exit:?}"
+        "the crash should be listed with its failover: {history:?}"
     );
     let status = plugin.run(&["status", "demo"])?;
     context.say(&status);
