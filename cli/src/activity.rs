@@ -11,6 +11,7 @@ use valkey_cluster_core::model::Shard;
 use valkey_cluster_core::model::known_faults::statistics_crash_fixed_in;
 use valkey_cluster_core::model::valkey_config::SLOT_STATISTICS;
 use valkey_cluster_core::protocol::Info;
+use valkey_cluster_core::protocol::client_list::MAX_LISTED_CLIENTS;
 use valkey_cluster_core::resources::labels;
 
 use crate::in_pod::Nodes;
@@ -18,8 +19,6 @@ use crate::slot_sample::{SlotLoad, load_between, slot_queries};
 
 /// The time between the two readings.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
-/// The most clients to list. `CLIENT LIST` blocks a node for about 7 µs per client (measured on 9.1).
-pub const MAX_CLIENTS: u64 = 2000;
 /// Timeout for the first command. Valkey only answers `BUSY` after 5 s.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the readings, each of whose commands may wait behind a slow one.
@@ -41,7 +40,7 @@ pub struct Activity {
     pub ip: Option<IpAddr>,
     /// `INFO` at the start and at the end.
     pub info: [Info; 2],
-    /// `CLIENT LIST` at the start and at the end; empty above [`MAX_CLIENTS`].
+    /// `CLIENT LIST` at the start and at the end; empty above [`MAX_LISTED_CLIENTS`].
     pub clients: [String; 2],
     /// The reply to `SLOWLOG GET`, in JSON.
     pub slow_log: String,
@@ -80,11 +79,11 @@ pub async fn sample_member(nodes: &Nodes, member: &Pod, keeps_setting: bool) -> 
     let nodes = nodes.with_command_timeout(FIRST_TIMEOUT);
     let first = nodes.info(&pod).await?;
     let (mut readings, mut switch, mut gaps) = (Vec::new(), [None, None], Vec::new());
-    if first.count("connected_clients") <= MAX_CLIENTS {
+    if first.count("connected_clients") <= MAX_LISTED_CLIENTS {
         readings.push(CLIENTS.to_owned());
     } else {
         gaps.push(format!(
-            "clients are not listed on a node with over {MAX_CLIENTS}, which would slow it down"
+            "clients are not listed on a node with over {MAX_LISTED_CLIENTS}, which would slow it down"
         ));
     }
     if first.get("role") == Some("master") {

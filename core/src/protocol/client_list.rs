@@ -2,6 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+/// The most clients to list for a diagnosis. `CLIENT LIST` blocks a node for about 7 µs per client (measured on 9.1).
+pub const MAX_LISTED_CLIENTS: u64 = 2000;
+
 /// Commands that are typical of monitoring tools, or of connections that are still in their handshake.
 const UNRELATED_TO_DATA: [&str; 14] = [
     "NULL", "acl", "auth", "client", "cluster", "command", "config", "dbsize", "hello", "info", "latency",

@@ -309,7 +309,7 @@ impl HealthMonitor {
     async fn watch_symptoms(&self, node: &mut Session, info: &HealthInfo) -> Result<bool, ValkeyError> {
         let Some(counters) = info.counters() else { return Ok(false) };
         let may_have_waiters = info.is_primary && info.has_blocked_clients;
-        if may_have_waiters && lock(&self.link).symptoms.needs_client_list(Instant::now()) {
+        if may_have_waiters && lock(&self.link).symptoms.record_blocked_clients(counters, Instant::now()) {
             let reply = self.health_check(node, &CLIENTS).await?;
             lock(&self.link).symptoms.record_clients(&reply.lossy_text().unwrap_or_default(), Instant::now());
         }

@@ -91,6 +91,7 @@ impl HealthInfo {
             "aof_enabled" if value == "1" => self.alarms.push(Alarm::AofEnabled),
             "role" => self.is_primary = value == "master",
             "master_repl_offset" => self.offset = value.parse().ok(),
+            "connected_clients" => self.counters.clients = value.parse().unwrap_or(0),
             "blocked_clients" => self.has_blocked_clients = value != "0",
             "client_recent_max_input_buffer" | "client_recent_max_output_buffer" => {
                 self.has_large_buffer |= value.parse().is_ok_and(|bytes: u64| bytes >= LARGE_BUFFER_BYTES);
