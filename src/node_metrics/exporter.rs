@@ -81,7 +81,7 @@ impl NodePage {
         let mut page = NodeMetrics::new(Detail::All);
         match replies {
             Ok([info, cluster]) => {
-                page.add_node(None, &info, &cluster);
+                page.add_node(None, &info, &cluster, None);
                 // `None` records that this scrape had no error.
                 page.add_error(None);
             }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use crate::util::mutex::lock;
 use crate::util::parallel;
 use crate::valkey::protocol::error::ValkeyError;
-use crate::valkey::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics, SLOWEST_REPLY};
+use crate::valkey::protocol::node_metrics::{Detail, NodeLabels, NodeMetrics};
 use crate::valkey::protocol::reply::Reply;
 use crate::valkey::{CommandTimeouts, ConnectOptions, ConnectionPool, Connector};
 
@@ -71,10 +71,7 @@ pub async fn scrape_nodes(clusters: &[Cluster], connector: &dyn Connector, detai
             // Render each reply as it arrives, to avoid buffering them all.
             match &result {
                 ScrapeResult::Replies(info, cluster_info) => {
-                    let latency = node
-                        .slowest_reply
-                        .map_or_default(|time| format!("\n{SLOWEST_REPLY}:{}", time.as_secs_f64()));
-                    lock(page).add_node(Some(&node.member), info, &format!("{cluster_info}{latency}"));
+                    lock(page).add_node(Some(&node.member), info, cluster_info, node.slowest_reply);
                 }
                 ScrapeResult::Unresponsive => lock(page).add_unresponsive(Some(&node.member)),
                 ScrapeResult::Unknown => {}

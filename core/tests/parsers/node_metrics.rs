@@ -18,7 +18,7 @@ fn metrics_size_per_node_is_bounded() {
         let (mut page, began) = (NodeMetrics::new(detail), Instant::now());
         for node in 0..count {
             let info = if node % 3 == 0 { PRIMARY_INFO } else { REPLICA_INFO };
-            page.add_node(Some(&node_labels(node)), info, CLUSTER_INFO);
+            page.add_node(Some(&node_labels(node)), info, CLUSTER_INFO, None);
         }
         let (text, took) = (page.text(), began.elapsed());
         let series = text.lines().filter(|line| !line.starts_with('#')).count();

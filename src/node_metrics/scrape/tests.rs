@@ -35,7 +35,7 @@ async fn node_at(address: &str, fixture: &str) -> MockServer {
 /// running.
 pub(crate) fn cluster(addresses: &[Option<SocketAddr>]) -> Cluster {
     let node = |(index, address): (usize, &Option<SocketAddr>)| Node {
-        slowest_reply: None,
+        slowest_reply: Some(Duration::from_millis(250)),
         member: NodeLabels {
             namespace: "shop".into(),
             cluster: "cache".into(),
@@ -71,6 +71,8 @@ async fn reports_unresponsive_nodes_down_without_blocking() {
         let role = |role: &str| text.matches(&format!("redis_up{{{}", series_labels(role))).count();
         assert_eq!((role("master"), role("slave")), (1, 0), "{text}");
         assert!(text.contains(r#"pod="valkey-cache-0-1",role="slave""#), "{text}");
+        let latencies = text.lines().filter(|line| line.starts_with("valkey_slowest_reply_seconds{"));
+        assert_eq!(latencies.filter(|line| line.ends_with(" 0.25")).count(), 2, "{text}");
     }
 }
 

@@ -128,7 +128,7 @@ fn info(text: &str) {
 fn node_metrics(text: &str) {
     for detail in [Detail::Basic, Detail::All] {
         let mut page = NodeMetrics::new(detail);
-        page.add_node(Some(&NodeLabels::default()), text, text);
+        page.add_node(Some(&NodeLabels::default()), text, text, None);
         let (page, mut seen) = (page.text(), BTreeSet::new());
         for line in page.lines().filter(|line| !line.starts_with("# ")) {
             let (series, value) = line.rsplit_once(' ').unwrap_or_default();

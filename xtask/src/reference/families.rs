@@ -2,6 +2,7 @@
 //! recorded replies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::Result;
 use valkey_cluster_core::protocol::node_metrics::{Detail, NodeMetrics, field_names};
@@ -50,8 +51,8 @@ pub(super) fn node_families(detail: Detail) -> BTreeMap<String, Family> {
     // versions.
     let all_fields: String = field_names().flat_map(|name| [name, ":0\n"]).collect();
     let mut metrics = NodeMetrics::new(detail);
-    metrics.add_node(None, PRIMARY_INFO, EXTRA_INFO_LINES);
-    metrics.add_node(None, REPLICA_INFO, &all_fields);
+    metrics.add_node(None, PRIMARY_INFO, EXTRA_INFO_LINES, None);
+    metrics.add_node(None, REPLICA_INFO, &all_fields, Some(Duration::ZERO));
     parse_families(&metrics.text())
 }
 

@@ -7,9 +7,6 @@
 use super::detail::Detail;
 use super::exposition::{Family, FamilyType, Help};
 
-/// The field that the operator adds to a node's `INFO` reply, with the latency that it has measured.
-pub const SLOWEST_REPLY: &str = "slowest_reply_seconds";
-
 /// Maps an `INFO` field to a metric family.
 pub(super) struct Field {
     /// Name of the field.
@@ -38,7 +35,7 @@ const fn counter_field(name: &'static str, family: &'static str, help: &'static 
 }
 
 /// The metrics that dashboards and alerts need.
-const BASIC_METRICS: [Field; 32] = [
+const BASIC_METRICS: [Field; 31] = [
     gauge_field("uptime_in_seconds", "redis_uptime_in_seconds", "Seconds since the process started."),
     gauge_field("connected_clients", "redis_connected_clients", "Client connections, excluding replicas."),
     gauge_field("blocked_clients", "redis_blocked_clients", "Clients waiting on a blocking command."),
@@ -64,11 +61,6 @@ const BASIC_METRICS: [Field; 32] = [
         "eventloop_duration_cmd_sum",
         "redis_eventloop_duration_cmd_sum_usec_total",
         "Time spent executing commands, in microseconds.",
-    ),
-    gauge_field(
-        SLOWEST_REPLY,
-        "valkey_slowest_reply_seconds",
-        "Latency: the longest wait for a reply to the operator's health checks in the last 30 to 60 s.",
     ),
     counter_field("total_net_input_bytes", "redis_net_input_bytes_total", "Bytes received from clients."),
     counter_field("total_net_output_bytes", "redis_net_output_bytes_total", "Bytes sent to clients."),

@@ -9,10 +9,11 @@ mod exposition;
 mod families;
 mod labelled;
 
+use std::time::Duration;
+
 use super::info::Info;
 pub use detail::Detail;
 use exposition::{Exposition, Family, FamilyType, Help, with_labels};
-pub use families::SLOWEST_REPLY;
 use families::{Field, field_families};
 
 /// Labels that identify a node.
@@ -37,6 +38,13 @@ const ERROR: Family = Family::new(
 );
 const UP: Family =
     Family::new("redis_up", FamilyType::Gauge, Help::Text("1 if the node replied in time, otherwise 0."));
+const SLOWEST_REPLY: Family = Family::new(
+    "valkey_slowest_reply_seconds",
+    FamilyType::Gauge,
+    Help::Text(
+        "Latency: the longest wait for a reply to the operator's health checks in the last 30 to 60 s.",
+    ),
+);
 
 /// Returns the `INFO` and `CLUSTER INFO` fields that map directly to a metric family.
 pub fn field_names() -> impl Iterator<Item = &'static str> {
@@ -57,8 +65,14 @@ impl NodeMetrics {
     }
 
     /// Adds a node's metrics from its `INFO` and `CLUSTER INFO` replies. If `member` is `None`, the
-    /// samples have no identifying labels.
-    pub fn add_node(&mut self, member: Option<&NodeLabels>, info: &str, cluster: &str) {
+    /// samples have no identifying labels. `slowest_reply` is the latency that the operator has measured.
+    pub fn add_node(
+        &mut self,
+        member: Option<&NodeLabels>,
+        info: &str,
+        cluster: &str,
+        slowest_reply: Option<Duration>,
+    ) {
         // Parse both replies as one, so that the `CLUSTER INFO` fields that Valkey 9.1 repeats in `INFO` are
         // exported only once.
         let Ok(info) = Info::parse(&[info, "\n", cluster].concat()) else {
@@ -67,6 +81,7 @@ impl NodeMetrics {
         let role = info.get("role").filter(|role| ["master", "slave"].contains(role)).unwrap_or_default();
         let node_labels = member.map_or_default(|member| identity_labels(member, role));
         self.page.add(&UP, &node_labels, 1.0);
+        self.page.add(&SLOWEST_REPLY, &node_labels, slowest_reply.map(|time| time.as_secs_f64()));
         for field in &self.fields {
             if let Some(value) = info.get(field.name).and_then(parse_sample_value) {
                 self.page.add(&field.family, &node_labels, value);

@@ -30,7 +30,7 @@ fn member(pod: &str) -> NodeLabels {
 fn page(version: &str, reply_name: &str, detail: Detail) -> String {
     let mut page = NodeMetrics::new(detail);
     let (info, cluster) = (recorded(version, reply_name), recorded(version, "cluster-info-formed"));
-    page.add_node(Some(&member("valkey-cache-0-0")), &info, &cluster);
+    page.add_node(Some(&member("valkey-cache-0-0")), &info, &cluster, None);
     page.text()
 }
 
@@ -153,7 +153,7 @@ fn basic_sections_cover_basic_metrics() {
     let sections: Vec<&str> = everything.split("# ").filter(is_basic).collect();
     assert_eq!(sections.len(), Detail::Basic.sections().len());
     let (mut basic, cluster) = (NodeMetrics::new(Detail::Basic), recorded("9.1", "cluster-info-formed"));
-    basic.add_node(Some(&member("valkey-cache-0-0")), &sections.concat(), &cluster);
+    basic.add_node(Some(&member("valkey-cache-0-0")), &sections.concat(), &cluster, None);
     assert_eq!(basic.text(), page("9.1", "everything-primary", Detail::Basic));
 }
 
@@ -161,15 +161,15 @@ fn basic_sections_cover_basic_metrics() {
 fn handles_unresponsive_and_unlabelled_nodes() {
     let mut page = NodeMetrics::new(Detail::Basic);
     page.add_unresponsive(Some(&member("a")));
-    page.add_node(Some(&member("b")), "role:king\r\nused_memory:7\r\n", "");
-    page.add_node(Some(&member("c")), &"\n".repeat(30_000), "");
+    page.add_node(Some(&member("b")), "role:king\r\nused_memory:7\r\n", "", None);
+    page.add_node(Some(&member("c")), &"\n".repeat(30_000), "", None);
     let text = page.text();
     for (pod, up) in [("a", 0), ("b", 1), ("c", 0)] {
         let line = format!(r#"redis_up{{{},worker="w1"}} {up}"#, pod_labels(pod));
         assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
     }
     let mut page = NodeMetrics::new(Detail::All);
-    page.add_node(None, "role:master\r\nused_memory:7\r\n", "");
+    page.add_node(None, "role:master\r\nused_memory:7\r\n", "", None);
     let text = page.text();
     assert!(text.contains("\nredis_up 1\n") && text.contains("\nredis_memory_used_bytes 7\n"), "{text}");
     assert!(text.contains("redis_instance_info{role=\"master\"} 1"), "{text}");
@@ -180,7 +180,7 @@ fn sanitizes_malformed_replies() {
     let text = recorded("9.1", "everything-primary");
     for prefix_len in (0..text.len()).step_by(97) {
         let mut page = NodeMetrics::new(Detail::All);
-        page.add_node(Some(&member("a")), &text[..prefix_len], &text[prefix_len..]);
+        page.add_node(Some(&member("a")), &text[..prefix_len], &text[prefix_len..], None);
         families(&page.text());
     }
     let mut malformed = String::from(
@@ -194,7 +194,7 @@ fn sanitizes_malformed_replies() {
         writeln!(malformed, "cmdstat_c{n}:calls=1,usec=1\ndb{n}:keys=1,expires=0").unwrap();
     }
     let mut page = NodeMetrics::new(Detail::All);
-    page.add_node(Some(&member("a")), &malformed, "cluster_state:\u{fffd}\n::::\n=\n");
+    page.add_node(Some(&member("a")), &malformed, "cluster_state:\u{fffd}\n::::\n=\n", None);
     let text = page.text();
     families(&text);
     for secret in ["user", "SECRETKEY", "10.9.9.9", "NaN", "redis_memory_used_bytes", "cluster_state"] {
