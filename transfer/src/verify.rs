@@ -4,7 +4,7 @@ use valkey_cluster_core::model::transfer::{LATEST, Verified};
 use valkey_cluster_core::model::{Moment, Slots};
 use valkey_cluster_core::protocol::rdb;
 
-use crate::archive::{Archive, BackupName, ShardFile};
+use crate::archive::{Archive, BackupName, SegmentCheck, ShardFile};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
@@ -49,7 +49,8 @@ fn verify_backup(archive: &Archive, name: &str, progress: &Progress) -> Result<V
     let mut verified =
         Verified { name: name.to_owned(), keys: ShardFile::count_keys(&files), ..Verified::default() };
     if let Some(start) = &manifest.journal {
-        let scan = archive.scan((&manifest, start), (&Slots::all(), None), progress)?;
+        let scan =
+            archive.scan((&manifest, start), (&Slots::all(), None), SegmentCheck::Decompress, progress)?;
         let snapshot_time = Moment(manifest.finished_at.as_millisecond());
         let Some(timeline) = &scan.timeline else {
             return Err(Error::Damaged(scan.damage.unwrap_or_default()));

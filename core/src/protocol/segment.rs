@@ -36,7 +36,7 @@ pub fn checksum(stored: &[u8]) -> u32 {
 }
 
 /// Whether a file's envelope has a checksum that matches. If not, only decompressing it shows whether it is damaged.
-pub fn is_proven_intact(file: &[u8]) -> bool {
+pub fn has_matching_checksum(file: &[u8]) -> bool {
     parse_first_line::<Envelope>(file).is_ok_and(|(envelope, size)| {
         envelope.crc32c.is_some_and(|expected| Some(expected) == file.get(size..).map(checksum))
     })
@@ -124,12 +124,15 @@ mod tests {
     #[test]
     fn only_a_matching_checksum_proves_a_file_intact() {
         let intact = file(Some(checksum(STORED)));
-        assert!(is_proven_intact(&intact));
-        assert!(!is_proven_intact(&file(None)));
+        assert!(has_matching_checksum(&intact));
+        assert!(!has_matching_checksum(&file(None)));
         for position in intact.len() - STORED.len()..intact.len() {
             let mut flipped = intact.clone();
             flipped[position] ^= 1;
-            assert!(!is_proven_intact(&flipped) && !is_proven_intact(&intact[..position]), "byte {position}");
+            assert!(
+                !has_matching_checksum(&flipped) && !has_matching_checksum(&intact[..position]),
+                "byte {position}"
+            );
         }
     }
 }

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use valkey_cluster_core::model::transfer::journal::{Bookmark, Header, SegmentId};
 use valkey_cluster_core::model::{ClusterKey, Moment};
-use valkey_cluster_core::protocol::segment::{Segment, is_proven_intact, json_line, parse_header};
+use valkey_cluster_core::protocol::segment::{Segment, has_matching_checksum, json_line, parse_header};
 
 use super::Archive;
 use super::names::uid_prefix;
@@ -33,15 +33,26 @@ const MAX_SKIPPED_SEGMENTS: u64 = 8;
 /// Consecutive segments of one run.
 pub(crate) type SegmentRange = (String, RangeInclusive<u64>);
 
+/// How the stream data of a segment is verified when only its header is needed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SegmentCheck {
+    /// Decompresses it, which also finds a frame that was already damaged when it was stored.
+    Decompress,
+    /// Trusts the envelope's checksum if it has one. This is for a restore, whose replay decompresses the data anyway.
+    Checksum,
+}
+
 /// The journal of one cluster.
 pub(crate) struct Journal<'a> {
     pub(super) archive: &'a Archive,
     pub(super) root: String,
+    pub(super) check: SegmentCheck,
 }
 
 impl Archive {
     pub(crate) fn cluster_journal(&self, cluster: &ClusterKey) -> Journal<'_> {
-        Journal { archive: self, root: format!("journal/{}", uid_prefix(&cluster.uid)) }
+        let root = format!("journal/{}", uid_prefix(&cluster.uid));
+        Journal { archive: self, root, check: SegmentCheck::Decompress }
     }
 
     /// Whether the directory has the journal of any cluster but this one.
@@ -177,10 +188,9 @@ impl Journal<'_> {
         self.check_name(id, &segment.header).map(|()| segment)
     }
 
-    /// Like [`Self::decode`], but skips the stream data. That is decompressed only if the envelope's checksum does not
-    /// prove it intact.
+    /// Like [`Self::decode`], but only verifies the stream data: see [`SegmentCheck`].
     pub(super) fn decode_header(&self, id: &SegmentId, file: &mut [u8]) -> Result<Header> {
-        let is_intact = is_proven_intact(file);
+        let is_intact = self.check == SegmentCheck::Checksum && has_matching_checksum(file);
         let header = self.unseal(&segment_name(id), file, |frame| {
             let (size, mut line) = (content_size(frame)?, Vec::new());
             let data_len = zstd::Decoder::with_buffer(frame).and_then(|decoder| {

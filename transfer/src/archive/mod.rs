@@ -25,7 +25,7 @@ pub use encryption::Keys;
 pub use manifest::{Encryption, Manifest, ShardFile, StoredParts};
 
 pub(crate) use cleanup::Cleanup;
-pub(crate) use journal::Journal;
+pub(crate) use journal::{Journal, SegmentCheck};
 pub(crate) use journal_reader::NeededStreams;
 pub(crate) use manifest::sum_by_slot;
 pub(crate) use merged::{LARGE_SEGMENT_BYTES, Merge};

@@ -9,7 +9,7 @@ use valkey_cluster_core::model::transfer::journal::{
 };
 use valkey_cluster_core::model::{Moment, Slots, Version};
 
-use super::journal::{Journal, SegmentRange};
+use super::journal::{Journal, SegmentCheck, SegmentRange};
 use super::journal_reader::{Merges, NeededStreams};
 use super::{Archive, Manifest};
 use crate::error::{Error, Result};
@@ -87,10 +87,12 @@ impl Archive {
         &self,
         (manifest, start): (&Manifest, &Start),
         (slots, until): (&Slots, Option<Moment>),
+        check: SegmentCheck,
         progress: &Progress,
     ) -> Result<JournalScan> {
         progress.begin(TransferPhase::Verifying, 0);
-        let (journal, first) = (self.cluster_journal(&manifest.cluster), &start.bookmark.segment);
+        let journal = Journal { check, ..self.cluster_journal(&manifest.cluster) };
+        let first = &start.bookmark.segment;
         // Stop at the next trim marker. Deleting a backup can leave such a marker at the segment where that
         // backup's replay started. The segments after it may have been deleted.
         let needed = NeededSegments { starts: Vec::new(), trims: journal.trims()? };

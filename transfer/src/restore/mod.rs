@@ -20,7 +20,7 @@ use self::predecessor::wait_for_predecessor;
 pub use self::rewind::check_rewind;
 use self::run::ClosedShards;
 use self::source::{ReplayExtent, Sources};
-use crate::archive::{Archive, BackupName};
+use crate::archive::{Archive, BackupName, SegmentCheck};
 use crate::error::{Error, Result};
 use crate::node::Access;
 use crate::progress::Progress;
@@ -47,7 +47,7 @@ pub fn restore(
     }
     let catalog = archive.catalog()?;
     let shards = ClosedShards { task, access, archive, catalog: &catalog, progress };
-    let sources = Sources { task, archive, catalog: &catalog, progress };
+    let sources = Sources { task, archive, catalog: &catalog, check: SegmentCheck::Checksum, progress };
     check_rollback(sources, choice)?;
     let loaded = match choice {
         BackupChoice::Named(name) => load_named(shards, sources, name, false),

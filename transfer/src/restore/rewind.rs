@@ -6,7 +6,7 @@ use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 use super::dry_run::check_replay;
 use super::requirements::{check_modules, load_requirements};
 use super::source::{ReplayExtent, Source, Sources};
-use crate::archive::Archive;
+use crate::archive::{Archive, SegmentCheck};
 use crate::error::{Error, Result, with_retries};
 use crate::load::Targets;
 use crate::node::Access;
@@ -24,7 +24,7 @@ pub fn check_rewind(
     progress: &Progress,
 ) -> Result<()> {
     let catalog = archive.catalog()?;
-    let sources = Sources { task, archive, catalog: &catalog, progress };
+    let sources = Sources { task, archive, catalog: &catalog, check: SegmentCheck::Decompress, progress };
     let (verified_backup, _) = sources.read_at(to, &BackupChoice::LatestOwn, &|source| {
         with_retries(|| check_fit(sources, access, source))?;
         sources.verify(source)?;

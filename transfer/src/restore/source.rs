@@ -5,7 +5,7 @@ use valkey_cluster_core::model::transfer::journal::{SegmentId, Span};
 use valkey_cluster_core::model::transfer::{BackupChoice, Task};
 use valkey_cluster_core::model::{ClusterKey, Moment};
 
-use crate::archive::{Archive, JournalScan, Manifest};
+use crate::archive::{Archive, JournalScan, Manifest, SegmentCheck};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 
@@ -41,6 +41,7 @@ pub(super) struct Sources<'a> {
     pub(super) task: &'a Task,
     pub(super) archive: &'a Archive,
     pub(super) catalog: &'a Catalog,
+    pub(super) check: SegmentCheck,
     pub(super) progress: &'a Progress,
 }
 
@@ -79,7 +80,7 @@ impl<'a> Sources<'a> {
         let manifest = manifest.ok_or_else(|| Error::Damaged(format!("backup {name} was deleted")))?;
         let scan = |until| {
             let start = manifest.journal.as_ref()?;
-            Some(self.archive.scan((&manifest, start), (&self.task.slots, until), self.progress))
+            Some(self.archive.scan((&manifest, start), (&self.task.slots, until), self.check, self.progress))
         };
         let scan = match extent {
             ReplayExtent::Snapshot => None,

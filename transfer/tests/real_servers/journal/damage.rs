@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use valkey_cluster_core::model::Moment;
 use valkey_cluster_core::model::transfer::{BackupChoice, Consistency, JournalLink, LATEST, Retention, Task};
+use valkey_cluster_core::protocol::segment::{Envelope, checksum, json_line, parse_first_line};
+use valkey_cluster_core::resources::system_users::BACKUP_USER;
 use valkey_cluster_transfer::archive::{Archive, Keys};
-use valkey_cluster_transfer::{Progress, verify};
+use valkey_cluster_transfer::{Progress, check_rewind, verify};
+use zstd::zstd_safe::get_frame_content_size;
 
 use super::confirmations::durable_increment;
 use crate::support::journal::{JournalPod, now, restore_at, with_journal};
@@ -92,6 +95,36 @@ fn damaged_segment_fails_restore_and_warns_on_refill() {
         Task { journal: Some(JournalLink { last_segment, ..JournalLink::default() }), ..target.task() };
     let loaded = restore_backup(&task, &folder.plain(), (&BackupChoice::LatestOwn, false)).unwrap();
     assert!(loaded.warning.unwrap().contains("is missing"));
+}
+
+#[test]
+#[ignore = "needs VALKEY_SERVERS"]
+fn segment_damaged_before_its_checksum_fails_verify_rewind_and_restore() {
+    let [cluster] = when_ready([Cluster::start(&valkey("9."), (1, 0), "")]);
+    let folder = BackupFolder::new();
+    let pod = JournalPod::with_base_backup(&cluster, folder.plain());
+    // The segment is too large for a merged copy, and reading its header does not reach the damage.
+    assert_eq!(cluster.client().run(&format!("SET large {}", "x".repeat(1_500_000))).text(), "OK");
+    write_segments(&cluster, 2);
+    let time = now();
+    pod.wait_until_stored();
+    drop(pod);
+    let size_of = |path: &PathBuf| {
+        let file = fs::read(path).unwrap();
+        get_frame_content_size(&file[parse_first_line::<Envelope>(&file).unwrap().1..]).unwrap()
+    };
+    let victim = segments_in(&folder.path()).into_iter().max_by_key(size_of).unwrap();
+    let mut file = fs::read(&victim).unwrap();
+    *file.last_mut().unwrap() ^= 1;
+    let (envelope, size) = parse_first_line::<Envelope>(&file).unwrap();
+    let envelope = Envelope { crc32c: Some(checksum(&file[size..])), ..envelope };
+    fs::write(&victim, [&json_line(&envelope), &file[size..]].concat()).unwrap();
+
+    let (name, progress) = (victim.file_name().unwrap().to_str().unwrap(), Progress::default());
+    assert!(verify(&folder.plain(), LATEST, &progress).unwrap().damage.unwrap().contains(name));
+    let (task, access) = (with_journal(cluster.task()), Cluster::access(BACKUP_USER));
+    assert_refused(check_rewind(&task, &access, &folder.plain(), time, &progress), name);
+    assert_refused(restore(&cluster.task(), &folder.plain()), name);
 }
 
 #[test]
