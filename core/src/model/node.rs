@@ -349,6 +349,14 @@ pub fn one_per_peer_list<'a>(
     reports.filter(move |n| seen.insert(n.peers.list_identity()))
 }
 
+/// Like [`one_per_peer_list`], but skips the lists that were inferred instead of read in this pass. Those show every
+/// peer as reached, so they are no evidence that one is alive.
+pub fn one_per_read_peer_list<'a>(
+    reports: impl Iterator<Item = &'a NodeReport>,
+) -> impl Iterator<Item = &'a NodeReport> {
+    one_per_peer_list(reports.filter(|node| !node.peers.is_inferred()))
+}
+
 /// Counters that summarize a node's view of the cluster (`CLUSTER INFO`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ClusterCounters {

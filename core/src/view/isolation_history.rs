@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::model::failover_settings::FailoverMode;
 use crate::model::fence::{RENEWAL_MS, TRIPS_AFTER_MS};
 use crate::model::history::ObservationHistory;
-use crate::model::node::one_per_peer_list;
+use crate::model::node::{one_per_peer_list, one_per_read_peer_list};
 use crate::model::{NodeId, NodeReport, Observed, ProbeFailure, Role, Snapshot, Worker};
 
 /// Updates the history. `history.primary_missing_since` must be up to date.
@@ -27,10 +27,7 @@ fn record_lost_primaries(history: &mut ObservationHistory, s: &Snapshot, reports
         history.lost_primaries.clear();
         return;
     }
-    // Skip peer lists that the operator inferred instead of reading them from the node in this pass, because they
-    // show every peer as reachable.
-    let direct_reports = || reports.iter().copied().filter(|node| !node.peers.is_inferred());
-    let peers = || one_per_peer_list(direct_reports()).flat_map(|node| node.peers.lines());
+    let peers = || one_per_read_peer_list(reports.iter().copied()).flat_map(|node| node.peers.lines());
     let mut lost = BTreeSet::new();
     for (id, peer) in peers().filter(|(_, peer)| !peer.slots.is_empty() && !peer.is_reached()) {
         let pod = s.kubernetes.pods.values().find(|pod| pod.ip.is_some() && pod.ip == peer.ip);

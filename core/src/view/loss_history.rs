@@ -6,7 +6,7 @@
 use super::copy_history::was_promoted;
 use crate::model::history::{ObservationHistory, UNREACHABLE};
 use crate::model::lost_writes::{Absence, LossExtent, LossHistory, LostWrites, WriteHistory};
-use crate::model::node::one_per_peer_list;
+use crate::model::node::{one_per_peer_list, one_per_read_peer_list};
 use crate::model::pod::RoleLabel;
 use crate::model::{NodeReport, Observed, Pod, ProbeFailure, Role, Shard, Slots, Snapshot};
 
@@ -31,7 +31,7 @@ pub(super) fn record_losses(history: &mut ObservationHistory, s: &Snapshot, repo
     }
     run_deferred_comparisons(&mut history.losses, s);
     let lists: Vec<_> = one_per_peer_list(reports.iter().copied()).collect();
-    record_returns_without_comparison(&mut history.losses, s, &lists);
+    record_returns_without_comparison(&mut history.losses, s, reports);
     history.losses.recent_losses.retain(|loss| s.now.since(loss.at) < LOSS_RETENTION_MS);
     history.losses.absent.retain(|id, absence| {
         let is_listed = lists.is_empty() || lists.iter().any(|node| node.peers.lines().contains_key(id));
@@ -147,7 +147,8 @@ fn record_untracked_podless_primaries(losses: &mut LossHistory, s: &Snapshot) {
 
 /// Records a possible loss for each former primary that is back, but that the operator cannot compare: it has missed a
 /// password rotation, or the path to it has stayed broken since its peers reached it again.
-fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, lists: &[&NodeReport]) {
+fn record_returns_without_comparison(losses: &mut LossHistory, s: &Snapshot, reports: &[&NodeReport]) {
+    let lists: Vec<_> = one_per_read_peer_list(reports.iter().copied()).collect();
     for (id, absence) in losses.absent.iter_mut().filter(|(_, absence)| absence.was_primary) {
         let failure = s.valkey.podless_nodes.get(id).filter(|observed| observed.reported().is_none());
         let refuses = failure == Some(&Observed::Unreachable(ProbeFailure::Auth));

@@ -140,6 +140,13 @@ impl<'a> PeerLists<'a> {
         self.all.iter().filter(|list| list.is_reported_by_other(id)).filter_map(|list| list.line(id))
     }
 
+    /// Returns the entries that prove a peer to be alive: some node has reported in this pass that it reaches the peer.
+    /// An inferred list proves nothing, because it shows every peer as reached.
+    pub fn reached(&self) -> impl Iterator<Item = (&'a NodeId, &'a Peer)> {
+        let is_read = |list: &&PeerList<'a>| list.reported_by.iter().any(|(_, n)| !n.peers.is_inferred());
+        self.all.iter().filter(is_read).flat_map(PeerList::lines).filter(|(_, peer)| peer.is_reached())
+    }
+
     /// Returns the listed address of a node.
     pub fn address(&self, id: &NodeId) -> Option<IpAddr> {
         self.entries_for(id).find_map(|p| p.ip)

@@ -48,6 +48,8 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
         "it needs a Pod cache that lags by 0.9 s, and a real watch cannot be delayed that precisely",
     ),
     ("retired_without_a_primary", "it needs a lagging Pod cache, and events tenths of a second apart"),
+    ("sampled_declared_dead", NEEDS_MANY_WORKERS),
+    ("sampled_shard_given_up", NEEDS_MANY_WORKERS),
     ("scale_in_would_not_fit", "its 1,500-byte maxmemory only works in the simulation"),
     ("target_dies_half_way", "only the simulation can tell which kills a shard survives"),
     ("hand_over_requested", "the sandbox requests planned failovers in `plugin_commands`"),
@@ -109,6 +111,7 @@ pub(crate) const EXCLUDED: &[(&str, &str)] = &[
 
 const NEEDS_SIMULATED_LOAD: &str =
     "it needs simulated per-slot load, and events timed to the start of rebalancing";
+const NEEDS_MANY_WORKERS: &str = "it needs 16 workers, so that some peer lists are inferred";
 const NEEDS_BACKUP: &str = "it needs a transfer Pod, backup storage and a memory limit";
 const DAMAGED_COPY: &str = "`copy_comparison` damages real replicas";
 const BY_HAND: &str = "the sandbox covers manual commands in `by_hand`";

@@ -52,7 +52,8 @@ pub(crate) fn workers_without_path<'a>(v: &ClusterView<'a>, member: &Member<'_>)
 /// a slot owner that another node reaches.
 pub(crate) fn workers_with_bad_path<'a>(v: &ClusterView<'a>) -> BTreeSet<&'a WorkerName> {
     let is_cut_off = |(id, peer): (&NodeId, &Peer)| {
-        let is_running = || v.by_id(id).is_some() || v.peer_lists().entries_for(id).any(Peer::is_reached);
+        let is_running =
+            || v.by_id(id).is_some() || v.peer_lists().reached().any(|(reached, _)| reached == id);
         !peer.slots.is_empty() && !peer.is_reached() && is_running()
     };
     v.responding()

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use crate::model::ids::short_id;
-use crate::model::{NodeId, Observed, Peer, Phase, ProbeFailure, Snapshot, WorkerName};
+use crate::model::{NodeId, Observed, Phase, ProbeFailure, Snapshot, WorkerName};
 use crate::view::{ClusterView, Member};
 
 /// The result of a declaration.
@@ -61,7 +61,7 @@ fn evidence_of_life(v: &ClusterView<'_>, id: &NodeId) -> Option<String> {
         None if address.is_some() => return Some(format!("node {node} has not been checked yet")),
         None => {}
     }
-    if v.peer_lists().entries_for(id).any(Peer::is_reached) {
+    if v.peer_lists().reached().any(|(reached, _)| reached == id) {
         return Some(format!("other nodes are still connected to node {node}"));
     }
     None

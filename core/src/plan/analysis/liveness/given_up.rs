@@ -47,7 +47,7 @@ fn probe_timed_out(member: &Member<'_>) -> bool {
 fn is_lost_for(v: &ClusterView<'_>, member: &Member<'_>, give_up_timeout_ms: i64) -> bool {
     let s = v.snapshot;
     let Some(since) = s.history.unreachable_since.get(&member.pod.uid) else { return false };
-    let is_reached = v.peer_lists().lines().any(|(_, peer)| peer.ip == member.pod.ip && peer.is_reached());
+    let is_reached = v.peer_lists().reached().any(|(_, peer)| peer.ip == member.pod.ip);
     let is_lost_for_kubernetes =
         member.pod.unready || s.worker_of(member.pod).is_none_or(Worker::is_given_up);
     let has_witness = v.responding_owners().next().is_some() || is_lost_for_kubernetes;
