@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use ::fred::clients::Client;
@@ -45,10 +46,12 @@ use super::session::Session;
 /// Margin for our own timeout around fred's connect timeout, which does not always fire.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(250);
 
-/// Pipelines with at least this many commands are followed by a separate `PING`. fred sends one packet per
-/// pipelined command unless another command is queued, so queueing the `PING` makes fred send the pipeline in
-/// batches.
-const LONG_PIPELINE: usize = 32;
+/// Pipelines with at least this many commands are followed by a separate [`TRAILER`]. fred sends one packet per
+/// pipelined command unless another command is queued, and each packet wakes the node.
+const LONG_PIPELINE: usize = 3;
+
+/// A command without effect that fred also sends when it connects. A node accepts it even while loading.
+const TRAILER: [&str; 2] = ["CLIENT", "ID"];
 
 /// The capacity of each of fred's seven event channels. They are allocated for every connection, and only
 /// the first connection event is read.
@@ -177,14 +180,17 @@ impl FredNode {
             // This only adds the command to the pipeline; its reply comes from `try_all`.
             pipeline.custom::<Value, _>(name, rest).await.map_err(|e| from_fred(&e))?;
         }
-        // See `LONG_PIPELINE`.
-        let trailing_ping = async {
-            if commands.len() >= LONG_PIPELINE {
-                drop(Box::pin(self.call_one(&["PING"])).await);
+        let mut responses = Box::pin(pipeline.try_all::<Value>());
+        let responses = match futures::poll!(&mut responses) {
+            Poll::Ready(responses) => responses,
+            Poll::Pending => {
+                if commands.len() >= LONG_PIPELINE {
+                    // One poll queues it behind the pipeline, and fred discards the reply.
+                    drop(self.call_one(&TRAILER).now_or_never());
+                }
+                with_timeout(limit, responses.map(Ok)).await?
             }
         };
-        let sent = futures::future::join(pipeline.try_all::<Value>(), trailing_ping);
-        let (responses, ()) = with_timeout(limit, Box::pin(sent).map(Ok)).await?;
         Ok(responses.into_iter().map(|reply| reply.map(from_value).map_err(|e| from_fred(&e))).collect())
     }
 }
