@@ -124,6 +124,11 @@ impl ReportSampler {
         Some(FirstRound { sample, needs_full_report })
     }
 
+    /// Whether the cluster was large enough for sampling at its last observation.
+    pub fn is_sampling(&self) -> bool {
+        !self.last_reports.is_empty()
+    }
+
     /// Returns the next `count` nodes of the rotation.
     fn next_in_rotation<'u>(
         &self,
