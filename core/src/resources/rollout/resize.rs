@@ -160,7 +160,7 @@ pub fn resize_state(pod: &PodResources, from: &Resources, desired: &Resources, n
     if pod.condition.as_ref().is_some_and(|condition| condition.is_infeasible) {
         Resize::Failed(format!("the kubelet reports the resize as Infeasible{detail}"))
     } else if now.since(attempt.since) >= DEADLINE_SECONDS * 1000 {
-        Resize::Failed(format!("the kubelet has deferred the resize for over {DEADLINE_SECONDS} s{detail}"))
+        Resize::Failed(format!("the kubelet has not applied the resize within {DEADLINE_SECONDS} s{detail}"))
     } else {
         Resize::Requested
     }
