@@ -51,14 +51,13 @@ const GUEST: &str = "w3";
 const CACHE_BYTES: u64 = 128 << 20;
 /// The rate of the slow replica's link, at which a full 128Mi node takes 80 s to sync.
 const SLOW_RATE: Rate = Rate::mbit(8);
-/// The timeout for moving the operator off the guest.
-const DRAIN_TIMEOUT: Duration = Duration::from_mins(2);
 
 async fn run(context: &TestContext) -> Result<()> {
     let sandbox = context.require_sandbox("runs a worker in QEMU")?;
     let cordon = cordon_worker(context, GUEST).await?;
-    let timeout = format!("--timeout={}s", DRAIN_TIMEOUT.as_secs());
-    context.kubectl(&["drain", GUEST, "--ignore-daemonsets", "--delete-emptydir-data", &timeout]).await?;
+    context
+        .kubectl(&["drain", GUEST, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=2m"])
+        .await?;
     let guest = emulate_worker(sandbox, GUEST, &context.progress)?;
     cordon.repair()?;
     let result = run_selected(context, &ALL_CASES).await;

@@ -30,8 +30,12 @@ pub(crate) fn set_emulated(
     }
     ensure!(cfg!(target_arch = "x86_64"), "a guest runs the host's binaries as amd64: use an amd64 host");
     let (cache, family) = (Cache::open()?, configuration.ip_family);
-    packages::install_for_guest(progress)?;
-    let kernel = guest_kernel::guest_kernel(&cache, progress)?;
+    let kernel = if is_guest {
+        packages::install_for_guest(progress)?;
+        Some(guest_kernel::guest_kernel(&cache, progress)?)
+    } else {
+        None
+    };
     let archives = images::all_images(&cache, progress)?;
 
     fault::power_off(instance, worker)?;
@@ -42,10 +46,9 @@ pub(crate) fn set_emulated(
         fs::remove_file(instance.images_ready_file(worker))?;
     }
     fs::remove_dir_all(instance.worker(worker))?;
-    if is_guest {
-        guest::create(instance, worker, &kernel)?;
-    } else {
-        fs::remove_dir_all(instance.guest(worker))?;
+    match kernel {
+        Some(kernel) => guest::create(instance, worker, &kernel)?,
+        None => fs::remove_dir_all(instance.guest(worker))?,
     }
 
     let step = progress.step(&format!("worker {worker}"));
