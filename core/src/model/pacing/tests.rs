@@ -7,6 +7,14 @@ use crate::model::memory_budget::MemoryBudget;
 use crate::model::resident::CODE_BYTES;
 
 const MIB: u64 = 1 << 20;
+/// The limits of a full node with the default settings.
+const FULL_128_MIB: ForkLimits = ForkLimits {
+    memory: 128 * MIB,
+    replica_buffer: 15 * MIB,
+    copy: 83 * MIB,
+    page_size: PageSize::Kib4,
+    after_fork_failure: false,
+};
 
 /// The parameters of a simulated primary and its write load.
 #[derive(Clone, Copy, Debug)]
@@ -174,13 +182,7 @@ fn full_socket_buffers_leave_the_margin_unused() {
 
 #[test]
 fn each_receiver_takes_4_mib_from_writes_but_never_prevents_the_fork() {
-    let limits = ForkLimits {
-        memory: 128 * MIB,
-        replica_buffer: 15 * MIB,
-        copy: 83 * MIB,
-        page_size: PageSize::Kib4,
-        after_fork_failure: false,
-    };
+    let limits = FULL_128_MIB;
     let decide = |receivers| {
         let mut pacer = Pacer::default();
         let pace =
@@ -225,13 +227,7 @@ fn cautious_mode_lowers_peak_memory() {
 
 #[test]
 fn oversized_queue_keeps_writes_paused() {
-    let limits = ForkLimits {
-        memory: 128 * MIB,
-        replica_buffer: 15 * MIB,
-        copy: 83 * MIB,
-        page_size: PageSize::Kib4,
-        after_fork_failure: false,
-    };
+    let limits = FULL_128_MIB;
     let forked = ForkSample { resident: 99 * MIB, child: Some(Child::default()), ..ForkSample::default() };
     let pace_with_queue = |queued: u64| {
         let mut pacer = Pacer::default();
@@ -245,13 +241,7 @@ fn oversized_queue_keeps_writes_paused() {
 
 #[test]
 fn only_replica_lag_throttles_without_fork() {
-    let limits = ForkLimits {
-        memory: 128 * MIB,
-        replica_buffer: 15 * MIB,
-        copy: 0,
-        page_size: PageSize::Kib4,
-        after_fork_failure: true,
-    };
+    let limits = ForkLimits { copy: 0, after_fork_failure: true, ..FULL_128_MIB };
     let sample = |replica_lag_bytes| ForkSample {
         resident: 126 * MIB,
         replica_lag_bytes,
