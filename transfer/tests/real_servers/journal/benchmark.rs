@@ -122,9 +122,16 @@ fn by_hand_journal_vs_replica_and_pipe() {
             replicated.client().run("INCR b; WAIT 2 0");
         }
         drop((pod, journaled, replicated));
-        let pipe_secs: f64 = (0..5).map(|_| pipe(&target)).sum();
-        target.call_all("FLUSHALL SYNC");
-        let (replayed, replay_peak) = transfer_in_child("restore", &target.task(), location);
+        let (mut pipes, mut replays, mut replay_peak) = (Vec::new(), Vec::new(), 0);
+        for _ in 0..5 {
+            target.call_all("FLUSHALL SYNC");
+            pipes.push((0..5).map(|_| pipe(&target)).sum());
+            target.call_all("FLUSHALL SYNC");
+            let (seconds, peak) = transfer_in_child("restore", &target.task(), location);
+            replays.push(seconds);
+            replay_peak = replay_peak.max(peak);
+        }
+        let (pipe_secs, replayed) = (median(pipes), median(replays));
         let (measured, baseline) = (median(measured), median(baselines));
         println!(
             "| {writes} × {size} B | {measured:.2}, {baseline:.2}, {:.2} | {replayed:.2}, {pipe_secs:.2}, {:.2} ({replay_peak} MiB) | {} and {} MiB |",
