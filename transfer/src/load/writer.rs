@@ -12,9 +12,12 @@ use crate::parallel::locked;
 
 /// Total batch size across all primaries, in bytes.
 const TOTAL_BATCH_BYTES: usize = 4 << 20;
-/// Bounds for one primary's batch size, in bytes. The node processes a batch while the next is being
-/// sent.
-const BATCH_BYTES: std::ops::RangeInclusive<usize> = (8 << 10)..=(128 << 10);
+/// The smallest batch size for one primary, in bytes. The node processes a batch while the next is being sent.
+const MIN_BATCH_BYTES: usize = 8 << 10;
+/// Bounds for the largest batch size, in bytes. Larger batches save context switches, but need room on the node.
+const MAX_BATCH_BYTES: (u64, u64) = (128 << 10, 512 << 10);
+/// Within those bounds, this many batches fit between two waits for the replicas.
+const BATCHES_PER_WAIT: u64 = 16;
 /// Maximum number of bytes sent to a primary before waiting for its replicas to catch up. Nodes with a
 /// memory limit may get a lower bound.
 const MAX_UNREPLICATED_BYTES: u64 = 64 << 20;
@@ -55,11 +58,11 @@ impl<'a> Writer<'a> {
         let max_lag_bytes = targets
             .memory
             .map_or(MAX_UNREPLICATED_BYTES, |memory| (memory.replica_buffer / 2).min(MAX_UNREPLICATED_BYTES));
-        let limits = Limits {
-            batch: (TOTAL_BATCH_BYTES / targets.all.len().max(1))
-                .clamp(*BATCH_BYTES.start(), *BATCH_BYTES.end()),
-            unreplicated_bytes: max_lag_bytes / streams.max(1) as u64,
-        };
+        let unreplicated_bytes = max_lag_bytes / streams.max(1) as u64;
+        let max_batch = (unreplicated_bytes / BATCHES_PER_WAIT).clamp(MAX_BATCH_BYTES.0, MAX_BATCH_BYTES.1);
+        let batch = (TOTAL_BATCH_BYTES / targets.all.len().max(1))
+            .clamp(MIN_BATCH_BYTES, usize::try_from(max_batch).unwrap_or(usize::MAX));
+        let limits = Limits { batch, unreplicated_bytes };
         let pipes = targets.all.iter().map(|_| None).collect();
         Self { targets, pipes, limits, is_import_source, last_keepalive: Instant::now(), last_index: 0 }
     }

@@ -13,7 +13,7 @@ use valkey_cluster_core::protocol::writes::{is_one_of, parse_number};
 use crate::archive::{Journal, JournalScan, NeededStreams};
 use crate::error::{Error, Result};
 
-/// A leg's turn ends after this many bytes of commands, which is the largest batch for one primary.
+/// A leg's turn ends after this many bytes of commands, so that the batches of all primaries fill together.
 const TURN_BYTES: usize = 128 << 10;
 
 /// A command of a leg.
