@@ -263,10 +263,12 @@ impl Journal<'_> {
         })
     }
 
-    /// Returns the memory for files that are read ahead, in bytes.
+    /// Returns the memory for files that are read ahead, in bytes. Only a bucket needs many concurrent reads, each of
+    /// which costs the page faults of a new buffer.
     fn read_ahead_bytes(&self) -> u64 {
         let limit = self.archive.memory_limit;
-        (limit.saturating_sub(RESERVED_BYTES) / 3 * 2).max(limit / 8)
+        let spare = if self.archive.storage.is_volume() { 0 } else { limit.saturating_sub(RESERVED_BYTES) };
+        (spare / 3 * 2).max(limit / 8)
     }
 
     /// Returns the reads for a source's needed data.

@@ -51,6 +51,10 @@ pub trait Storage: Send + Sync {
     fn list(&self, path: &str) -> Result<Listing>;
     /// Deletes all files below a directory.
     fn delete_folder(&self, path: &str) -> Result<()>;
+    /// Whether the files are on a volume rather than in a bucket.
+    fn is_volume(&self) -> bool {
+        false
+    }
     /// Returns what notices an outage, if requests are retried.
     fn outages(&self) -> Option<Arc<OutageDetector>> {
         None
@@ -201,6 +205,10 @@ impl ObjectStorage {
 }
 
 impl Storage for ObjectStorage {
+    fn is_volume(&self) -> bool {
+        self.local.is_some()
+    }
+
     fn outages(&self) -> Option<Arc<OutageDetector>> {
         Some(Arc::clone(&self.retry_policy.outages))
     }
