@@ -4,8 +4,6 @@ set positional-arguments
 
 # Optimises the planner and the simulation
 optimised := "--config build.incremental=false --config profile.dev.codegen-units=1 --config profile.dev.package.valkey-cluster-core.opt-level=2 --config profile.dev.package.valkey-cluster-operator.opt-level=2 --config profile.dev.package.simulation.opt-level=2 --config profile.dev.package.testkit.opt-level=2"
-# Optimises the data transfer code
-optimised_transfer := "--config profile.dev.package.valkey-cluster-core.opt-level=1 --config profile.dev.package.valkey-cluster-transfer.opt-level=3 --config profile.dev.package.valkey-cluster-transfer.debug-assertions=false --config profile.dev.package.valkey-cluster-transfer.incremental=false --config profile.dev.package.valkey-cluster-transfer.codegen-units=1 --config profile.dev.package.zstd-sys.opt-level=3 --config profile.dev.package.object_store.opt-level=1"
 
 # List all commands
 default:
@@ -66,7 +64,7 @@ bench:
 
 # Compare backups and restores with `valkey-cli`, and a slow, failing bucket with a perfect one; needs VALKEY_SERVERS, VALKEY_CLI and 8 GB
 bench-transfer:
-    cargo test --workspace {{ optimised_transfer }} --test real_servers benchmark -- --ignored --nocapture --test-threads 1
+    cargo test --release --package valkey-cluster-transfer --test real_servers benchmark -- --ignored --nocapture --test-threads 1
 
 # Back up to Azurite, fake-gcs-server and MinIO; needs VALKEY_SERVERS, npm, Go, micromamba, curl and openssl
 emulators:
