@@ -133,10 +133,11 @@ async fn time_defaults(timings: &mut Timings<'_>) -> Result<()> {
     timings.time("backup", back_up(&cluster)).await?;
 
     let keys = count_keys(&cluster).await?;
-    delete_cluster(context, &cluster).await?;
+    timings.time("deletion", delete_cluster(context, &cluster)).await?;
     let copy = context.apply(&namespace, "copy", restoring_spec(timings.shards, 1, &bucket)).await?;
     timings.time("restore", copy.ready(copy.applied, LIMIT)).await?;
-    ensure_keys(&copy, keys).await
+    ensure_keys(&copy, keys).await?;
+    delete_cluster(context, &copy).await
 }
 
 async fn time_store(timings: &mut Timings<'_>) -> Result<()> {
@@ -154,7 +155,8 @@ async fn time_store(timings: &mut Timings<'_>) -> Result<()> {
     };
     timings.time("rewind", rewind).await?;
     wait_for_journal(&cluster).await?;
-    ensure_keys(&cluster, keys).await
+    ensure_keys(&cluster, keys).await?;
+    delete_cluster(timings.context, &cluster).await
 }
 
 async fn ensure_keys(cluster: &Cluster, expected: i64) -> Result<()> {
